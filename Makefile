@@ -8,17 +8,20 @@ CASE ?=
 T ?=
 REAL ?=
 PD ?=
+JOBS ?= $(shell echo $$((2 * $$(nproc))))
 
 # All commands except `bench`, `package`, `sim` and `sim-bugs` share one build, so switching between them compiles nothing
 # again. Clippy is its compiler for the crates of this repository, because `cargo clippy` would process them and all
 # dependencies a second time. `--workspace --examples` makes cargo choose the same features with and without the tests.
-CARGO = RUSTC_WORKSPACE_WRAPPER=$(shell cargo clippy --version >/dev/null 2>&1 && echo clippy-driver) cargo
+WITH_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$(shell cargo clippy --version >/dev/null 2>&1 && echo clippy-driver)
+CARGO = $(WITH_CLIPPY) cargo
 BUILD = $(CARGO) build --workspace --examples
 BUILD_ALL = $(BUILD) --lib --bins --tests
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAMS := $(TARGET)/debug
 BUILD_MESSAGES = $(BUILD_ALL) --quiet --message-format=json
-RUN_TESTS = $(BUILD_MESSAGES) | $(PROGRAMS)/run-tests
+NEXTEST = $(WITH_CLIPPY) scripts/nextest run --workspace --cargo-quiet
+RUN_TESTS = $(NEXTEST) --test-threads $(JOBS)
 
 .PHONY: help
 help: ## Show this list
@@ -36,7 +39,7 @@ playground: ## Run a local cluster under load: ARGS="--seconds 90 --chaos", ARGS
 
 .PHONY: check
 check: lint ## Run the everyday checks: formatting, clippy and the quick tests
-	@$(RUN_TESTS) --quick $(ARGS)
+	@$(RUN_TESTS) --profile quick $(ARGS)
 
 .PHONY: test
 test: build-and-prepare lint ## Run everything that CI runs: formatting, clippy and all tests
@@ -52,18 +55,23 @@ build-and-prepare: formatted
 .PHONY: test-real
 test-real: ## Test with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
 	@$(BUILD) --bin pd-server --bin pd-ctl --bin store --test real
-	@REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(CARGO) test --workspace --test real -- --ignored --nocapture --test-threads=1 $(T)
+	@REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(NEXTEST) --test real --status-level pass -- --ignored --nocapture --skip soak:: $(T) $(ARGS)
+
+.PHONY: soak
+soak: ## Run the real TiKV and TiDB under load and faults for two hours: REAL=DIR, MINUTES=30
+	@$(BUILD) --bin pd-server --bin pd-ctl --test real
+	@REAL='$(or $(realpath $(REAL)),$(REAL))' $(NEXTEST) --test real -- --ignored --nocapture soak::
 
 .PHONY: one
-one: ## Run one test, or all tests whose name contains a text: T=name
+one: ## Run the tests whose name or crate contains a text: T=name, ARGS="--ignored --nocapture"
 	@$(if $(T),,$(error name a test: make one T=name))
 	@$(BUILD_ALL)
-	@$(RUN_TESTS) $(ARGS) -- '$(T)'
+	@$(RUN_TESTS) --status-level pass -E 'test(~$(T)) | binary_id(~$(T))' -- $(ARGS)
 
 .PHONY: generate
 generate: ## Rewrite all generated files
 	@$(BUILD_ALL)
-	@export UPDATE=1; $(RUN_TESTS) ::generated_
+	@export UPDATE=1; $(RUN_TESTS) -E 'test(/(^|::)generated_/)'
 
 .PHONY: lint
 lint: formatted ## Check formatting, clippy and the web page, without running Rust tests
@@ -80,6 +88,19 @@ formatted:
 .PHONY: fmt
 fmt: ## Format everything
 	cargo fmt --all
+
+.PHONY: rustdoc
+rustdoc: ## Build the documentation of all crates in target/doc, and fail on warnings
+	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --lib --no-deps --keep-going
+
+.PHONY: audit
+audit: ## Check the advisories, licenses and sources of all dependencies (needs cargo-deny)
+	cargo deny --workspace check
+
+.PHONY: semver
+semver: ## Check that the public crates are compatible with a release: BASE=COMMIT (needs cargo-semver-checks)
+	@$(if $(BASE),,$(error name the last release: make semver BASE=COMMIT))
+	cargo semver-checks -p pd-client -p raft-core --default-features --release-type minor --baseline-rev '$(BASE)'
 
 .PHONY: package
 package: ## Build a Debian package, a tarball and a tiup component in target/package: ARCH=arm64, BIN_DIR=DIR
@@ -107,5 +128,5 @@ simulate: ## Run planner scenarios in simulated time: CASE=drain, ARGS=--help
 
 .PHONY: bench
 bench: ## Measure the hot paths, print a table and write target/bench.json
-	cargo build --profile dist -p pd-server -p pd-client -p tests --bin pd-server --bin pd-ctl --bin bench
+	cargo build --profile dist -p pd-server -p pd-client -p tools --bin pd-server --bin pd-ctl --bin bench
 	@$(TARGET)/dist/bench $(ARGS)

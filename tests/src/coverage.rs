@@ -9,8 +9,8 @@ use http_body_util::Full;
 use hyper::Request;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
+use testkit::cluster::{binaries, http};
 
-use crate::cluster::{binaries, http};
 use crate::pattern::matches;
 use crate::replay::record;
 use crate::replay::served::leads_nowhere;

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use testkit::cluster::ports;
 
-use crate::cluster::ports;
 use crate::writes::{again, stock_raw_client};
 
 /// Last values that the old programs reported.

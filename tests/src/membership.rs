@@ -7,9 +7,8 @@ use proto::etcdserverpb::MemberListRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::pdpb::GetMembersRequest;
 use proto::pdpb::pd_client::PdClient;
-
-use crate::cluster::http::get_json;
-use crate::cluster::{Cluster, TIMEOUT, eventually};
+use testkit::cluster::http::get_json;
+use testkit::cluster::{Cluster, TIMEOUT, eventually};
 
 /// Exit code of a member that must not be restarted without a change.
 pub const EXIT_NO_RESTART: i32 = 78;

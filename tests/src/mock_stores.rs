@@ -11,10 +11,9 @@ use pd_client::{Client, HeartbeatEvent};
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::{Peer, PeerRole, Region, RegionEpoch, Store, StoreLabel};
 use proto::pdpb::{ChangePeer, RegionHeartbeatRequest, RegionHeartbeatResponse, StoreStats, TimeInterval};
+use testkit::cluster::ports;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-
-use crate::cluster::ports;
 
 /// The settings that make PD use the labels of these stores.
 pub const PD_TOML: &str = "[replication]\nlocation-labels = [\"zone\", \"host\"]\n";

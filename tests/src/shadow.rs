@@ -10,8 +10,8 @@ use proto::metapb::Store;
 use proto::pdpb::GetMembersRequest;
 use proto::pdpb::pd_client::PdClient;
 use serde_json::Value;
+use testkit::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports};
 
-use crate::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports};
 use crate::writes::{WritePlan, Writers};
 
 const STORES: usize = 4;

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use pd_client::{Client, Options, Timestamp};
+use testkit::cluster::{Cluster, TIMEOUT};
 use tokio::task::JoinSet;
-
-use crate::cluster::{Cluster, TIMEOUT};
 
 /// Timestamps or IDs per request of every second client. TiKV requests them in blocks, too.
 const BLOCK: u32 = 7;

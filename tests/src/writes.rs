@@ -11,10 +11,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
+use testkit::cluster::{HeldRegion, Store, eventually, http};
 use tikv_client::RawClient;
 use tokio::task::JoinSet;
-
-use crate::cluster::{HeldRegion, Store, eventually, http};
 
 /// Pause before a failed call is repeated.
 const RETRY_AFTER: Duration = Duration::from_millis(100);

@@ -6,10 +6,10 @@ use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::meta_storagepb::{self};
 use proto::{metapb, pdpb};
 use serde_json::{Value, json};
+use testkit::cluster::ports;
 use tonic::Code;
 
 use crate::heartbeats::Heartbeats;
-use crate::ports;
 use crate::server::{Deadline, PdConnection, Server, TIMEOUT};
 
 /// A store whose address is reserved for this test process.

@@ -2,12 +2,12 @@
 
 use proto::replication_modepb::RegionReplicationStatus;
 use proto::{metapb, pdpb};
+use testkit::cluster::ports;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 use crate::boot::{empty_store, first_store, store};
-use crate::ports;
 use crate::server::{Deadline, PdConnection, Server, TIMEOUT};
 
 pub struct Heartbeats {

@@ -25,9 +25,6 @@ mod members;
 mod pages;
 mod parameters;
 mod placement_state;
-#[allow(dead_code, reason = "the crate `tests` uses the rest")]
-#[path = "../../../tests/src/cluster/ports.rs"]
-mod ports;
 mod region_searches;
 mod resource_groups;
 mod rule_records;

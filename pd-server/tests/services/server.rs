@@ -1,23 +1,17 @@
-//! A real server process with its own directory and ports.
+//! A member of `testkit`, with the raw clients and the panicking shortcuts that these tests use.
 
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper_util::rt::TokioIo;
 use proto::pdpb::pd_client::PdClient;
 use proto::{metapb, pdpb};
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::cluster::{Member, Origin, ports};
 use tonic::transport::Channel;
 
-use crate::ports;
-
-/// Longest time for any step of a test.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+pub use testkit::cluster::TIMEOUT;
 
 /// Pause between two checks of a condition.
 const POLL: Duration = Duration::from_millis(10);
@@ -47,16 +41,10 @@ pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// A server process, which is killed on drop.
 pub struct Server {
-    process: Option<Child>,
-    /// Shell commands that run before the server starts in the same process.
-    limits: &'static str,
-    /// Whether the log goes to [`Self::log_file`]. Otherwise it goes to standard error, with that of the test.
-    has_log_file: bool,
+    member: Member,
     directory: TempDir,
     pub name: String,
     pub client: String,
-    peer: String,
-    initial_cluster: String,
 }
 
 impl Server {
@@ -65,27 +53,26 @@ impl Server {
     }
 
     pub fn group(size: usize) -> Vec<Self> {
-        let names: Vec<String> = (1..=size).map(|n| format!("pd{n}")).collect();
-        let peers: Vec<String> = names.iter().map(|_| free_address()).collect();
+        let peers: Vec<(String, u16)> =
+            (1..=size).map(|n| (format!("pd{n}"), ports::free().unwrap())).collect();
         let all: Vec<String> =
-            names.iter().zip(&peers).map(|(name, peer)| format!("{name}=http://{peer}")).collect();
-        let initial_cluster = all.join(",");
-        let start = |(name, peer): (String, String)| {
-            let (directory, client) = (TempDir::new().unwrap(), free_address());
-            let initial_cluster = initial_cluster.clone();
-            let (limits, has_log_file) = (":", false);
-            let mut server =
-                Self { process: None, limits, has_log_file, directory, name, client, peer, initial_cluster };
-            server.launch();
-            server
+            peers.iter().map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).collect();
+        let origin = Origin::Begins(all.join(","));
+        let start = |(name, peer): (String, u16)| {
+            let (directory, client) = (TempDir::new().unwrap(), ports::free().unwrap());
+            let mut member = Member::new(directory.path(), &name, client, peer, &origin, "", "info").unwrap();
+            member.start().unwrap();
+            Self { member, directory, name, client: format!("127.0.0.1:{client}") }
         };
-        names.into_iter().zip(peers).map(start).collect()
+        peers.into_iter().map(start).collect()
     }
 
     /// Starts a group of one with limits of the system, which are set by `ulimit`.
-    pub fn within(limits: &'static str) -> Self {
+    pub fn within(limits: &str) -> Self {
         let mut server = Self::start();
-        server.limits = limits;
+        let start = server.member.process_mut().start_mut();
+        let program = std::mem::replace(&mut start.program, "sh".into()).display().to_string();
+        start.arguments.splice(..0, ["-c".to_owned(), format!("{limits} && exec \"$0\" \"$@\""), program]);
         server.restart();
         server
     }
@@ -93,23 +80,26 @@ impl Server {
     /// Starts a group of one that writes its log to [`Self::log_file`].
     pub fn with_log_file() -> Self {
         let mut server = Self::start();
-        server.has_log_file = true;
+        let flag = ["--log-file".to_owned(), server.log_file().display().to_string()];
+        server.member.process_mut().start_mut().arguments.extend(flag);
         server.restart();
         server
     }
 
-    /// Kills the process and starts it again with the same directory.
+    /// Kills the process if it runs, and starts it again with the same directory.
     pub fn restart(&mut self) {
-        self.kill();
-        self.launch();
+        if self.member.process().is_running() {
+            self.member.kill().unwrap();
+        }
+        self.member.start().unwrap();
     }
 
     pub fn url(&self) -> String {
-        format!("http://{}", self.client)
+        self.member.client_url()
     }
 
     pub fn data_dir(&self) -> PathBuf {
-        self.directory.path().join("data")
+        self.member.data().to_owned()
     }
 
     pub fn log_file(&self) -> PathBuf {
@@ -117,21 +107,12 @@ impl Server {
     }
 
     pub fn terminate(&self) {
-        let process = self.process.as_ref().unwrap();
-        let pid = Pid::from_raw(i32::try_from(process.id()).unwrap()).unwrap();
-        kill_process(pid, Signal::TERM).unwrap();
+        self.member.process().request_stop().unwrap();
     }
 
-    /// Waits for the process to end. Returns its exit code, or `None` if a signal ended it.
+    /// Waits for the process to exit. Returns its exit code, or `None` if a signal killed it.
     pub fn wait_for_end(&mut self) -> Option<i32> {
-        let until = Instant::now() + TIMEOUT;
-        loop {
-            if let Some(status) = self.process.as_mut().unwrap().try_wait().unwrap() {
-                return status.code();
-            }
-            assert!(Instant::now() < until, "the server does not end");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        self.member.process_mut().wait_end(TIMEOUT).unwrap().code()
     }
 
     /// Connects a client, once the server has a leader.
@@ -161,29 +142,6 @@ impl Server {
     pub async fn channel(&self) -> Channel {
         self.connect().await;
         Channel::from_shared(self.url()).unwrap().connect().await.unwrap()
-    }
-
-    fn launch(&mut self) {
-        let (client, peer) = (&self.client, &self.peer);
-        let log = self.has_log_file.then(|| ["--log-file".into(), self.log_file()]);
-        let command = Command::new("sh")
-            .args(["-c", &format!("{} && exec \"$0\" \"$@\"", self.limits), env!("CARGO_BIN_EXE_pd-server")])
-            .args(["--name", &self.name, "--initial-cluster", &self.initial_cluster])
-            .arg("--data-dir")
-            .arg(self.data_dir())
-            .args(["--client-urls", &format!("http://{client}"), "--peer-urls", &format!("http://{peer}")])
-            .args(log.into_iter().flatten())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn();
-        self.process = Some(command.unwrap());
-    }
-
-    fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
     }
 
     /// Sends an HTTP request. Returns status and body.
@@ -241,22 +199,17 @@ pub async fn send(
     headers: &[(&str, &str)],
     body: Bytes,
 ) -> http::Response<String> {
-    let stream = tokio::net::TcpStream::connect(address).await.unwrap();
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
-    let connection = tokio::spawn(connection);
-    let request = http::Request::builder().method(method).uri(path).header("host", address);
+    let request = http::Request::builder().method(method).uri(format!("http://{address}{path}"));
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-    let request = request.body(Full::new(body)).unwrap();
-    let response = sender.send_request(request).await.unwrap();
-    let (parts, body) = response.into_parts();
-    let body = body.collect().await.unwrap().to_bytes();
-    connection.abort();
-    http::Response::from_parts(parts, String::from_utf8(body.to_vec()).unwrap())
+    let response = testkit::cluster::http::exchange(request.body(body.into()).unwrap()).await.unwrap();
+    response.map(|body| String::from_utf8(body.into()).unwrap())
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.kill();
+        if std::thread::panicking() {
+            eprintln!("log of {}:\n{}", self.name, self.member.process().log_text().unwrap_or_default());
+        }
     }
 }
 

@@ -4,8 +4,8 @@ use std::io::Read;
 
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Op, Txn};
+use testkit::cluster::ports;
 
-use crate::ports;
 use crate::skewed_group::SkewedGroup;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,9 +26,10 @@ mod repair;
 mod rule_properties;
 mod rules;
 mod scatter;
-mod simulated;
 mod snapshot_pacing;
 mod stale_reports;
 mod step_check;
 mod switches;
 mod witnesses;
+
+use simulated_stores as simulated;

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail, ensure};
 use clap::{Parser, ValueEnum};
+use testkit::external;
 
 use super::{CutOperation, CutPlan, CutReport, NameSyncs, cut_power, run};
-use crate::tools;
 
 /// Simulates power cuts of members and stores from a record of their file operations, and checks that no acknowledged
 /// data is lost.
@@ -59,7 +59,7 @@ fn work(arguments: PowerCutArguments) -> Result<()> {
         println!("everything is there");
         return Ok(());
     }
-    ensure!(tools::has(&["strace", "--version"], "strace")?, "the power cuts need strace");
+    ensure!(external::has(&["strace", "--version"], "strace")?, "the power cuts need strace");
     let operations =
         if arguments.operation.is_empty() { CutOperation::value_variants() } else { &arguments.operation };
     let plan = CutPlan {

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use testkit::cluster::{HeldRegion, Process, TIMEOUT, eventually, http};
 use tokio::time::{sleep, timeout};
 
 use super::clients::{connect, held_regions, read_meta};
 use super::ledger::{Expected, KeyWrites, WriteSpace};
 use super::machine::{Machine, ProcessRole};
-use crate::cluster::{HeldRegion, Process, TIMEOUT, eventually, http};
 use crate::writes::{again, stock_raw_client};
 
 /// Timeout of all checks after one cut, which usually take some seconds. A Region that cannot start never responds.

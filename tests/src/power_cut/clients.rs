@@ -8,13 +8,13 @@ use bytes::Bytes;
 use pd_client::{Client, Options};
 use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::meta_storagepb::{GetRequest, PutRequest};
+use testkit::cluster::{HeldRegion, TIMEOUT, http};
 use tikv_client::RawClient;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 
 use super::ledger::{Fact, FactLedger, WriteSpace};
 use super::value;
-use crate::cluster::{HeldRegion, TIMEOUT, http};
 use crate::membership;
 use crate::writes::{again, stock_raw_client};
 

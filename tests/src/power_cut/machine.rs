@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use models::disk::Image;
 use serde::{Deserialize, Serialize};
+use testkit::cluster::{Member, Process, Start, Store};
 
 use super::image;
-use crate::cluster::{Member, Process, Start, Store};
-use models::disk::Image;
 
 /// One process with its data directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]

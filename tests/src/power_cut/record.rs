@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use models::disk::{Disk, Fate, NameSyncs};
+use testkit::cluster::{Cluster, Setup, TIMEOUT};
 use tokio::task::JoinSet;
 
 use super::clients::observe;
@@ -12,8 +14,6 @@ use super::image;
 use super::ledger::FactLedger;
 use super::machine::Machine;
 use super::trace::{TimedEvent, Trace};
-use crate::cluster::{Cluster, Setup, TIMEOUT};
-use models::disk::{Disk, Fate, NameSyncs};
 
 /// A cluster whose processes are recorded.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl ClusterRecorder {
         setup.store_toml.push_str(store_toml);
         let cluster = Cluster::prepare(setup)?;
         let ledger = Arc::new(FactLedger::default());
-        let urls = cluster.stores().iter().map(crate::cluster::Store::status_url).collect();
+        let urls = cluster.stores().iter().map(testkit::cluster::Store::status_url).collect();
         let mut observers = JoinSet::new();
         observers.spawn(observe(ledger.clone(), cluster.endpoints(), urls));
         Ok(ClusterRecorder { cluster, ledger, recorded: Vec::new(), observers })
@@ -105,7 +105,7 @@ impl ClusterRecorder {
     }
 }
 
-fn trace(machine: &Machine, start: &mut crate::cluster::Start) -> Result<Trace> {
+fn trace(machine: &Machine, start: &mut testkit::cluster::Start) -> Result<Trace> {
     let record = machine.start.log.with_extension("strace");
     Ok(Trace::prepare(start, &machine.data, record, machine.image()?))
 }

@@ -9,11 +9,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::DynamicMessage;
 use serde_json::{Value, json};
+use testkit::cluster::TIMEOUT;
 
 use super::dynamic::{Connection, DynamicStream, from_json, to_json};
 use super::ids::Raise;
 use super::record::{State, StatePeer, StateRegion};
-use crate::cluster::TIMEOUT;
 
 /// The Region of the bootstrap, and its peer. The recorded Regions replace it.
 const FIRST_REGION_ID: u64 = 99;

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
-
-use crate::cluster::ports;
+use testkit::cluster::ports;
 
 /// Cluster ID of the tikv/pd that was recorded in `grpc.jsonl`.
 pub const RECORDED_CLUSTER_ID: u64 = 7_711_470_341_570_131_228;

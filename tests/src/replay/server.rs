@@ -7,12 +7,12 @@ use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::json;
 use tempfile::TempDir;
+use testkit::cluster::{Process, Start, TIMEOUT, binaries, eventually, http, ports};
 
 use super::dynamic::{Connection, Wire};
 use super::feed::Feed;
 use super::ids::Raise;
 use super::record;
-use crate::cluster::{Process, Start, TIMEOUT, binaries, eventually, http, ports};
 
 /// A configuration that halts scheduling, so that the recorded cluster does not change.
 pub const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";

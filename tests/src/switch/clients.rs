@@ -19,11 +19,10 @@ use proto::etcdserverpb::{
 use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{AdvanceTxnSafePointRequest, AllocIdRequest, RequestHeader, TsoRequest};
+use testkit::cluster::{TIMEOUT, eventually};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
-
-use crate::cluster::{TIMEOUT, eventually};
 
 const CALL_MAX: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);

@@ -19,9 +19,9 @@ use proto::pdpb::{
     AdvanceTxnSafePointRequest, GetMembersRequest, GlobalConfigItem, RequestHeader, StoreGlobalConfigRequest,
 };
 use serde_json::json;
+use testkit::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http};
 
 use super::{Sites, allow, ctl, finished, hand_back, read, run_until, timestamps, write_after_fence};
-use crate::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http};
 use crate::timestamp_clients::TimestampClients;
 
 /// Three members, of which the first `replaced` run our server.

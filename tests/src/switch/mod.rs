@@ -19,9 +19,9 @@ use serde_json::json;
 
 pub use self::clients::Clients;
 pub use self::sites::Sites;
-use crate::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http};
 use crate::timestamp_clients::TimestampClients;
 use crate::writes::{WritePlan, Writers};
+use testkit::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http};
 
 const LOAD: WritePlan = WritePlan { writers: 2, keys_each: 200, value_size: 256 };
 /// What the first replaced member logs on its way, and what a later one logs.

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
+use testkit::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http, ports};
 
-use crate::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http, ports};
 use crate::tikv_pd::TikvPd;
 
 pub struct Sites {

@@ -28,11 +28,11 @@ use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::mvccpb::KeyValue;
 use proto::pdpb::pd_server::PdServer;
 use proto::{metapb, pdpb};
+use testkit::cluster::ports;
 use tokio::runtime::Runtime;
 use tonic::service::Routes;
 
 use self::etcd::Etcd;
-use crate::cluster::ports;
 use crate::replay::record;
 use crate::writes::without_scheme;
 

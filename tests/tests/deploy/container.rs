@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http, ports};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http, ports};
 
 use super::{binary, check_line, deploy, run};
 
@@ -71,7 +71,7 @@ fn both_images_have_valid_commands() -> Result<()> {
 async fn pd_recover_gives_a_new_group_the_id_of_a_lost_one() -> Result<()> {
     // This is negative as an integer of bash.
     const ID: u64 = 17_434_971_542_394_284_701;
-    if !tests::tools::has(&["curl", "--version"], "curl")? {
+    if !testkit::external::has(&["curl", "--version"], "curl")? {
         return Ok(());
     }
     let cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;

@@ -17,8 +17,8 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_yaml_ng::Value;
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
-use tests::tools;
+use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
+use testkit::external;
 
 use self::kubernetes::Manifests;
 
@@ -268,7 +268,7 @@ fn binary(program: &str) -> Result<PathBuf> {
 
 /// Returns the output of an external tool. Empty if the tool is missing, which is an error in CI.
 fn tool(name: &str, package: &str, arguments: impl FnOnce(&mut Command)) -> Result<String> {
-    if !tools::has(&[name, "--version"], package)? {
+    if !external::has(&[name, "--version"], package)? {
         return Ok(String::new());
     }
     let mut command = Command::new(name);

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use tests::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http};
-use tests::tools;
+use testkit::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http};
+use testkit::external;
 
 const NAME: &str = "placement-driver";
 const PROGRAMS: [&str; 3] = ["pd-server", "pd-ctl", "store"];
@@ -16,7 +16,7 @@ const PROGRAMS: [&str; 3] = ["pd-server", "pd-ctl", "store"];
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_packages_install_and_run() -> Result<()> {
     for (tool, package) in [("dpkg", "dpkg"), ("readelf", "binutils"), ("systemd-analyze", "systemd")] {
-        if !tools::has(&[tool, "--version"], package)? {
+        if !external::has(&[tool, "--version"], package)? {
             return Ok(());
         }
     }
@@ -202,7 +202,7 @@ fn installed_units_and_manual_pages_are_valid(package: &Package) -> Result<()> {
     std::fs::remove_file(root.path("/usr/bin/store"))?;
     ensure!(verify(&root).is_err(), "a unit without its program is taken for valid");
 
-    if !tools::has(&["man", "--version"], "man-db")? {
+    if !external::has(&["man", "--version"], "man-db")? {
         return Ok(());
     }
     for (program, word) in

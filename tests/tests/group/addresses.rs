@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use tests::cluster::{Process, Start, TIMEOUT, binaries, eventually, http};
-use tests::tools;
+use testkit::cluster::{Process, Start, TIMEOUT, binaries, eventually, http};
+use testkit::external;
 
 /// This variable is set for the copy of a test that runs in the namespace.
 const INSIDE: &str = "PD_TEST_IN_NAMESPACE";
@@ -17,7 +17,9 @@ fn is_in_namespace(name: &str) -> Result<bool> {
     if std::env::var_os(INSIDE).is_some() {
         return Ok(true);
     }
-    if !tools::has(&["ip", "-V"], "iproute2")? || !tools::has(&["unshare", "-rnm", "true"], "util-linux")? {
+    if !external::has(&["ip", "-V"], "iproute2")?
+        || !external::has(&["unshare", "-rnm", "true"], "util-linux")?
+    {
         return Ok(false);
     }
     let hosts = tempfile::NamedTempFile::new()?;

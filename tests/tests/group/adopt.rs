@@ -14,8 +14,10 @@ use proto::mvccpb::KeyValue;
 use proto::pdpb::Member;
 use proto::resource_manager::{GroupMode, ResourceGroup};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports, stores_up};
-use tests::etcd::EtcdClient;
+use testkit::cluster::{
+    Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports, stores_up,
+};
+use testkit::etcd::EtcdClient;
 use tests::tikv_pd::TikvPd;
 use tests::timestamp_clients::TimestampClients;
 use tests::writes::{WritePlan, Writers};

@@ -4,8 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::binaries::{printed, run_pd_ctl};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
+use testkit::cluster::binaries::{printed, run_pd_ctl};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually};
 
 /// The snapshots of a member, the oldest first.
 fn snapshots(dir: &Path, member: &str) -> Result<Vec<PathBuf>> {

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
-use tests::bad_days::{NameServer, PauseMeter, Relay, cancel_calls, connect_together};
-use tests::bench::BenchedServer;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
-use tests::etcd::EtcdClient;
-use tests::tools;
+use testkit::bad_days::{NameServer, PauseMeter, Relay, cancel_calls, connect_together};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::etcd::EtcdClient;
+use testkit::external;
+use testkit::target::BenchedServer;
 
 /// Waits until a response of the leader contains a text.
 async fn leader_says(cluster: &Cluster, path: &str, text: &str) -> Result<()> {
@@ -52,7 +52,7 @@ async fn cancelled_calls_do_not_end_their_connection() -> Result<()> {
 
 #[tokio::test]
 async fn a_leader_whose_disk_is_stuck_is_replaced_and_the_event_blames_the_disk() -> Result<()> {
-    if !tools::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
+    if !external::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
         return Ok(());
     }
     let mut cluster = Cluster::start(Setup { has_own_disks: true, ..Setup::of_a_test(3, 0) }).await?;
@@ -87,7 +87,7 @@ async fn leadership_leaves_a_member_that_its_clients_cannot_reach() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_does_not_bounce_between_members_that_all_announce_loopback() -> Result<()> {
-    if !tools::has(&["unshare", "--mount", "true"], "util-linux (and run as root)")? {
+    if !external::has(&["unshare", "--mount", "true"], "util-linux (and run as root)")? {
         return Ok(());
     }
     let (mut cluster, names) = (Cluster::prepare(Setup::of_a_test(3, 0))?, NameServer::start().await?);

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use pd_client::Client;
 use rustix::process::{Pid, Signal, kill_process};
-use tests::cluster::{Cluster, Member, Setup, TIMEOUT, binaries, eventually, http, ports};
+use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, binaries, eventually, http, ports};
 
 /// Exit code if a data directory is refused for good.
 const EXIT_NO_RESTART: i32 = 78;

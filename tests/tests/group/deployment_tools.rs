@@ -8,9 +8,9 @@ use anyhow::{Context, Result, ensure};
 use proto::etcdserverpb::MemberAddRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use serde_json::json;
-use tests::bad_days::{Relay, advertise_peer_url};
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
-use tests::tools;
+use testkit::bad_days::{Relay, advertise_peer_url};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
+use testkit::external;
 
 const PROBES: [&str; 2] = ["pd/ping", "pd/api/v2/ready"];
 
@@ -133,7 +133,7 @@ async fn a_misspelt_key_is_reported_and_stops_no_member() -> Result<()> {
     let pd_toml = "[schedule]\nleader-schedule-limt = 4\n".to_owned();
     let cluster = Cluster::start(Setup { pd_toml: pd_toml.clone(), ..Setup::of_a_test(3, 0) }).await?;
     let warning = "unknown key schedule.leader-schedule-limt (did you mean schedule.leader-schedule-limit?)";
-    let names: Vec<&str> = cluster.members().iter().map(tests::cluster::Member::name).collect();
+    let names: Vec<&str> = cluster.members().iter().map(testkit::cluster::Member::name).collect();
     status(&cluster, |said| said.contains(&format!("{}: {warning}", names.join(", ")))).await?;
     ensure!(cluster.members()[0].process().log_text()?.contains(warning), "the log has no warning");
 
@@ -148,7 +148,7 @@ async fn a_misspelt_key_is_reported_and_stops_no_member() -> Result<()> {
 
 /// etcd stands in for tikv/pd, which embeds it and is written in Go too.
 fn etcd() -> Result<Option<PathBuf>> {
-    if !tools::has(&["etcd", "--version"], "etcd-server")? {
+    if !external::has(&["etcd", "--version"], "etcd-server")? {
         return Ok(None);
     }
     let path = std::env::var_os("PATH").context("PATH is not set")?;

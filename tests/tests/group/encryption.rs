@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::binaries::{printed, run_pd_ctl};
-use tests::cluster::{Cluster, Member, Setup, TIMEOUT, encryption_toml, eventually, http};
+use testkit::cluster::binaries::{printed, run_pd_ctl};
+use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, encryption_toml, eventually, http};
 use tests::membership::group_is;
 use tests::mock_stores::MockStores;
 

@@ -5,10 +5,10 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use http::Method;
 use proto::metapb::PeerRole;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http as web};
-use tests::disk_image::DiskImage;
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http as web};
+use testkit::disk_image::DiskImage;
+use testkit::external;
 use tests::timestamp_clients::TimestampClients;
-use tests::tools;
 use tests::writes::{again, stock_raw_client};
 
 /// Size of each disk in bytes. A member and its reserve use 60 MB of it.
@@ -16,7 +16,7 @@ pub(crate) const DISK_BYTES: u64 = 300 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_full_disk_gives_up_leadership_and_follows_again_once_there_is_room() -> Result<()> {
-    if !tools::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
+    if !external::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
         return Ok(());
     }
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
@@ -80,7 +80,7 @@ async fn a_leader_with_a_full_disk_gives_up_leadership_and_follows_again_once_th
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_with_a_full_disk_goes_on_once_there_is_room() -> Result<()> {
-    if !tools::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
+    if !external::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
         return Ok(());
     }
     let mut cluster = Cluster::prepare(Setup::of_a_test(1, 1))?;
@@ -121,7 +121,7 @@ async fn a_store_with_a_full_disk_goes_on_once_there_is_room() -> Result<()> {
 /// The store's Raft thread sends heartbeats while the state machine waits for room. So no other store would campaign.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_gets_another_leader_when_the_disk_of_its_leader_is_full() -> Result<()> {
-    if !tools::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
+    if !external::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
         return Ok(());
     }
     let mut cluster = Cluster::prepare(Setup::of_a_test(1, 3))?;

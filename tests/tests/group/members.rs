@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use hyper::{Method, StatusCode};
 use proto::etcdserverpb::cluster_client::ClusterClient;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::membership::{EXIT_NO_RESTART, ends, group_is, join, leader, leader_url};
 use tests::timestamp_clients::TimestampClients;
 

@@ -8,8 +8,8 @@ use hyper::Method;
 use proto::etcdserverpb::RangeRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Member, PreferredPorts, Setup, TIMEOUT, binaries, eventually, http};
-use tests::etcd::EtcdClient;
+use testkit::cluster::{Cluster, Member, PreferredPorts, Setup, TIMEOUT, binaries, eventually, http};
+use testkit::etcd::EtcdClient;
 use tests::format_1;
 use tests::replay::tidb::members::Members;
 

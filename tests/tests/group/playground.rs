@@ -70,7 +70,7 @@ fn a_lost_write_is_found_out() -> Result<()> {
 
 fn play(arguments: &[&str]) -> Result<Output> {
     let folder = tempfile::tempdir()?;
-    let mut child = Command::new(env!("CARGO_BIN_EXE_playground"))
+    let mut child = Command::new(testkit::cluster::binaries::find("tools", "playground")?)
         .args(arguments)
         .current_dir(folder.path())
         .stdin(Stdio::null())

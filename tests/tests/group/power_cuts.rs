@@ -3,8 +3,8 @@
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
+use testkit::external;
 use tests::power_cut::{CutOperation, CutPlan, CutReport, NameSyncs, cut_power, judge};
-use tests::tools;
 
 /// Determines when the power is cut.
 const SEED: u64 = 1;
@@ -33,7 +33,7 @@ fn needed(operation: CutOperation) -> &'static [&'static str] {
 
 #[test]
 fn a_power_cut_loses_nothing_unless_a_sync_is_missing() -> Result<()> {
-    if !tools::has(&["strace", "--version"], "strace")? {
+    if !external::has(&["strace", "--version"], "strace")? {
         return Ok(());
     }
     let reports = cut_power(CutOperation::value_variants(), |operation, _| {

@@ -7,8 +7,8 @@ use std::process::Output;
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
-use tests::cluster::binaries::{printed, run_pd_ctl};
-use tests::cluster::{Cluster, Setup, Store, TIMEOUT, eventually, http, ports};
+use testkit::cluster::binaries::{printed, run_pd_ctl};
+use testkit::cluster::{Cluster, Setup, Store, TIMEOUT, eventually, http, ports};
 use tests::writes::{Book, WritePlan, Writers, again, without_scheme};
 use tikv_client::TransactionClient;
 

@@ -12,11 +12,12 @@ use proto::metapb::PeerRole;
 use proto::pdpb::pd_client::PdClient;
 use proto::{metapb, pdpb};
 use serde_json::json;
-use tests::bench::{BenchedServer, Invented, Streams};
-use tests::cluster::binaries::mute_reported_pauses;
-use tests::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::binaries::mute_reported_pauses;
+use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
+use testkit::target::BenchedServer;
 use tests::writes::{again, stock_raw_client};
 use tonic::transport::Channel;
+use tools::bench::{Invented, Streams};
 
 /// Longest time until a new leader begins to balance.
 const BALANCED_AFTER: Duration = Duration::from_secs(12);

@@ -9,11 +9,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::Method;
 use serde_json::{Value, json};
-use tests::cluster::binaries::{printed, run_pd_ctl};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::binaries::{printed, run_pd_ctl};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::replay::tidb::members::Members;
 use tests::replay::tikv::command::number;
-use tests::simulation::{self, Scenario, play};
+use tools::simulator::{self, Scenario, play};
 
 const HOUR_MS: i64 = 3_600_000;
 const IDS_AFTER: usize = 1_500;
@@ -225,7 +225,7 @@ async fn the_simulator_starts_from_a_dump_with_its_rules_and_settings() -> Resul
     done(&words)?;
     ensure!(printed(&pd_ctl(&url, &words)?).contains("exists already"));
 
-    let mut scenario = Scenario::read(&simulation::folder().join("live.toml"))?;
+    let mut scenario = Scenario::read(&simulator::folder().join("live.toml"))?;
     scenario.pass.within_s = 60;
     let halted = play(&scenario, 7, Some(&folder))?;
     ensure!(

@@ -10,7 +10,7 @@ use hyper::{Method, StatusCode};
 use proto::metapb;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tests::cluster::{Process, Start, TIMEOUT, binaries, eventually, http, ports};
+use testkit::cluster::{Process, Start, TIMEOUT, binaries, eventually, http, ports};
 
 /// A PD group of one member, started with a command line of the test. It is killed when dropped.
 struct Pd {

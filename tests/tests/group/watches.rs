@@ -9,11 +9,11 @@ use http::Method;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http as web};
-use tests::disk_image::DiskImage;
-use tests::etcd::EtcdClient;
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http as web};
+use testkit::disk_image::DiskImage;
+use testkit::etcd::EtcdClient;
+use testkit::external;
 use tests::membership::leader;
-use tests::tools;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -60,7 +60,7 @@ async fn firewall(url: &str, accepts: Arc<AtomicBool>) -> Result<String> {
 /// The Raft thread of the follower waits for room, so the status that it has published still names a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_that_requires_a_leader_ends_on_a_follower_with_a_full_disk() -> Result<()> {
-    if !tools::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
+    if !external::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
         return Ok(());
     }
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;

@@ -11,7 +11,7 @@ use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRu
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::pdpb::{RegionHeartbeatRequest, RequestHeader, pd_client::PdClient};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
 use tests::replay::dynamic::{Connection, Wire};
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;

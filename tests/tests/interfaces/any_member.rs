@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use hyper::{Method, Request};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::membership::under_one_leader;
 use tests::writes::without_scheme;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -11,7 +11,7 @@ use hyper_util::rt::TokioExecutor;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
 use tests::coverage;
 use tests::replay::dynamic::{Connection, StreamEvent, Wire, code_name, from_json, to_json};
 use tests::replay::record;

@@ -13,14 +13,15 @@ use anyhow::{Context, Result, bail, ensure};
 use hyper::Method;
 use pd_client::Client;
 use proto::metapb;
-use tests::bench::{BenchedServer, Invented, Streams};
-use tests::cluster::binaries::{mute_pauses, mute_reported_pauses};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::binaries::{mute_pauses, mute_reported_pauses};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::external;
+use testkit::target::BenchedServer;
 use tests::mock_stores::{self, MockStores};
-use tests::tools;
 use tests::writes::{WritePlan, Writers, without_scheme};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
+use tools::bench::{Invented, Streams};
 
 const MEMBERS: usize = 3;
 /// One more than the number of replicas, so that PD can replace the replicas of a killed store.
@@ -65,7 +66,7 @@ async fn the_page_in_a_browser() -> Result<()> {
     let ended = tokio::time::timeout(LIMIT, serve(&mut node, &mut cluster)).await;
     ended.context("the browser tests take too long")??;
     passed(node.wait().await?)?;
-    if !tools::is_ci() {
+    if !external::is_ci() {
         println!("screenshots: target/browser");
     }
     writers.stop().await?;
@@ -142,7 +143,7 @@ async fn ready() -> Result<Option<PathBuf>> {
     for (program, package) in
         [("node", "nodejs"), ("npm", "npm"), (chromium.as_str(), "chromium-headless-shell")]
     {
-        if !tools::has(&[program, "--version"], package)? {
+        if !external::has(&[program, "--version"], package)? {
             return Ok(None);
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
 use tests::replay::dynamic::Wire;
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use anyhow::{Context, Result, bail, ensure};
 use hyper::{Method, StatusCode};
 use pd_client::Client;
-use tests::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
+use testkit::pages::{Events, Pages};
 use tests::membership::under_one_leader;
-use tests::pages::{Events, Pages};
 use tokio::task::JoinHandle;
 
 /// All routes of the dashboard and the v2 API. Some are repeated with the dashboard's prefix.

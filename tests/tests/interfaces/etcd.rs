@@ -21,9 +21,9 @@ use proto::etcdserverpb::{
 use proto::mvccpb::Event;
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ResignRequest};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
-use tests::etcd::{self, Answer, EtcdClient, History, Operation, Random, Recorder, Watched};
-use tests::tools;
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually};
+use testkit::etcd::{self, Answer, EtcdClient, History, Operation, Random, Recorder, Watched};
+use testkit::external;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -389,7 +389,7 @@ fn tool(url: &str, arguments: &[&str]) -> Command {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcdctl_works_with_any_member() -> Result<()> {
-    if !tools::has(&["etcdctl", "version"], "etcd-client")? {
+    if !external::has(&["etcdctl", "version"], "etcd-client")? {
         return Ok(());
     }
     let mut cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;

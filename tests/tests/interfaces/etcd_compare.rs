@@ -12,9 +12,9 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{HashKvRequest, PutRequest, ResponseHeader, WatchCreateRequest, WatchResponse};
 use proto::mvccpb::Event;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
-use tests::etcd::{self, Answer, EtcdClient, Operation, Random, RealEtcd, Revisions, Watched, WatchedKeys};
-use tests::tools;
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually};
+use testkit::etcd::{self, Answer, EtcdClient, Operation, Random, RealEtcd, Revisions, Watched, WatchedKeys};
+use testkit::external;
 use tonic::Code;
 
 /// The same operations in each run.
@@ -83,7 +83,7 @@ struct Pair {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_operations_are_answered_as_by_a_real_etcd() -> Result<()> {
-    if !tools::has(&["etcd", "--version"], "etcd-server")? {
+    if !external::has(&["etcd", "--version"], "etcd-server")? {
         return Ok(());
     }
     let seed = etcd::seed(SEED)?;

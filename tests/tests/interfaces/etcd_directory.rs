@@ -17,14 +17,14 @@ use proto::mvccpb::KeyValue;
 use proto::pdpb::Member;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tests::cluster::{TIMEOUT, eventually};
-use tests::etcd::RealEtcd;
-use tests::tools;
+use testkit::cluster::{TIMEOUT, eventually};
+use testkit::etcd::RealEtcd;
+use testkit::external;
 
 const TTL_S: i64 = 3_600;
 
 async fn start(directory: &Path) -> Result<Option<(RealEtcd, PathBuf)>> {
-    if !tools::has(&["etcd", "--version"], "etcd-server")? {
+    if !external::has(&["etcd", "--version"], "etcd-server")? {
         return Ok(None);
     }
     Ok(Some((RealEtcd::start(directory).await?, directory.join("etcd-1"))))

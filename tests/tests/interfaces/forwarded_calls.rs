@@ -12,7 +12,7 @@ use proto::pdpb::{
     BatchScanRegionsRequest, GetRegionByIdRequest, GetRegionRequest, IsBootstrappedRequest, KeyRange,
     QueryRegionRequest, RequestHeader, ScanRegionsRequest, TsoRequest, TsoResponse, pd_client::PdClient,
 };
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::membership::under_one_leader;
 use tests::stalled_client;
 use tests::writes::{WritePlan, Writers};

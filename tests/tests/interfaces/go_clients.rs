@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use pd_client::{Client, Options};
-use tests::certificates::{Authority, VALID, cluster_with, sections};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, stores_up};
-use tests::tools;
+use testkit::certificates::{Authority, VALID, cluster_with, sections};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, stores_up};
+use testkit::external;
 use tests::writes::without_scheme;
 use tls::Tls;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
@@ -34,7 +34,7 @@ struct Clients {
 impl Clients {
     /// Builds and starts the program. `None` if Go is missing. Go caches the compiled packages.
     async fn start(cluster: &Cluster, arguments: &[&str]) -> Result<Option<Self>> {
-        if !tools::has(&["go", "version"], "golang-go")? {
+        if !external::has(&["go", "version"], "golang-go")? {
             return Ok(None);
         }
         let folder = tempfile::tempdir()?;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::Value;
-use tests::cluster::binaries::mute_reported_pauses;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::binaries::mute_reported_pauses;
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::membership::leader;
 use tests::writes::{WritePlan, Writers};
 
@@ -23,7 +23,7 @@ async fn the_health_status_follows_what_happens() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(3, 4)).await?;
     let writers = Writers::start(&cluster.endpoints(), PLAN).await?;
     writers.go_on(WRITES).await?;
-    let urls: Vec<String> = cluster.members().iter().map(tests::cluster::Member::client_url).collect();
+    let urls: Vec<String> = cluster.members().iter().map(testkit::cluster::Member::client_url).collect();
     for url in &urls {
         eventually("every member says ok, in the leader's words", SETTLED, async || {
             let health = health(url).await?;
@@ -138,7 +138,7 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
     let writers = Writers::start(&cluster.endpoints(), PLAN).await?;
     writers.go_on(WRITES).await?;
     drop(writers.stop().await?);
-    let urls: Vec<String> = cluster.members().iter().map(tests::cluster::Member::client_url).collect();
+    let urls: Vec<String> = cluster.members().iter().map(testkit::cluster::Member::client_url).collect();
     is_ok_again(&urls[0]).await?;
 
     let killed_ms = now_ms()?;
@@ -285,7 +285,7 @@ async fn a_loss_is_reported_before_it_happens(cluster: &Cluster, url: &str, lost
         eventually("the effect of losing a store is reported", SETTLED, async || {
             let mut both = BTreeSet::new();
             for other in cluster.stores().iter().filter(|s| s.process().is_running()) {
-                let has = |r: &tests::cluster::HeldRegion, on| r.peers.iter().any(|p| p.store_id == on);
+                let has = |r: &testkit::cluster::HeldRegion, on| r.peers.iter().any(|p| p.store_id == on);
                 let held = other.held_regions().await?;
                 both.extend(held.iter().filter(|r| has(r, store) && has(r, lost)).map(|r| r.id));
             }

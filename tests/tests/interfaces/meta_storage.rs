@@ -11,7 +11,7 @@ use proto::meta_storagepb::{GetRequest, PutRequest, WatchRequest, WatchResponse}
 use proto::pdpb::{
     GlobalConfigItem, QueryRegionRequest, RequestHeader, StoreGlobalConfigRequest, pd_client::PdClient,
 };
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::stalled_client;
 use tests::timestamp_clients::TimestampClients;
 use tokio::task::JoinSet;

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 
 const PATH: &str = "/pd/api/v2/health/mute";
 
@@ -139,5 +139,5 @@ async fn pd_ctl_says(words: &[&str], expected: &str) -> Result<String> {
 
 /// Returns the standard output of `pd-ctl`.
 fn pd_ctl(words: &[&str]) -> Result<String> {
-    Ok(String::from_utf8(tests::cluster::binaries::run_pd_ctl(words)?.stdout)?)
+    Ok(String::from_utf8(testkit::cluster::binaries::run_pd_ctl(words)?.stdout)?)
 }

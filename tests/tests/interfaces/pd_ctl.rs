@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use tests::cluster::binaries::{mute_reported_pauses, pd_ctl, run_pd_ctl};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, ports};
-use tests::tools;
+use testkit::cluster::binaries::{mute_reported_pauses, pd_ctl, run_pd_ctl};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, ports};
+use testkit::external;
 
 /// Enough for Regions to move and members to elect a leader on a busy machine.
 const SETTLED: Duration = TIMEOUT.saturating_mul(2);
@@ -239,7 +239,7 @@ fn no_command_panics_whatever_is_typed() -> Result<()> {
 /// Checks that every member answers like the leader, and that a new log level reaches the members.
 fn every_member_answers(cluster: &Cluster) -> Result<()> {
     let mut leaders = Vec::new();
-    for url in cluster.members().iter().map(tests::cluster::Member::client_url) {
+    for url in cluster.members().iter().map(testkit::cluster::Member::client_url) {
         let leader = run_pd_ctl(&["-u", &url, "member", "leader", "show"])?;
         ensure!(leader.status.success(), "{url}: {leader:?}");
         leaders.push(text(&leader.stdout));
@@ -286,7 +286,7 @@ fn text(bytes: &[u8]) -> String {
 
 /// Whether `script` is installed, which provides a pseudo-terminal.
 fn has_script() -> Result<bool> {
-    tools::has(&["script", "--version"], "bsdutils")
+    external::has(&["script", "--version"], "bsdutils")
 }
 
 /// `pd-ctl` in a pseudo-terminal of 80 columns and 24 lines.

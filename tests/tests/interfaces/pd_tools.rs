@@ -7,7 +7,7 @@ use pd_client::Client;
 use prost::Message;
 use proto::metapb;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::replay::tidb::members::Members;
 use tonic::{Code, Status};
 

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tests::cluster::{binaries, http};
+use testkit::cluster::{binaries, http};
 use tests::replay::dynamic::Wire;
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use tests::cluster::binaries::printed;
-use tests::cluster::http;
+use testkit::cluster::binaries::printed;
+use testkit::cluster::http;
+use testkit::external;
 use tests::replay::server::Server;
-use tests::tools;
 
 /// With a fixed seed, each run sends the same requests.
 const SEED: &str = "20261124";
@@ -26,7 +26,7 @@ const FINAL: &str = "POST /pd/api/v2/hand-back";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_v2_api_does_what_its_document_says() -> Result<()> {
-    if !tools::has(&["python3", "-m", "ensurepip", "--version"], "python3-venv")? {
+    if !external::has(&["python3", "-m", "ensurepip", "--version"], "python3-venv")? {
         return Ok(());
     }
     let installed =

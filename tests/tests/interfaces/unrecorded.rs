@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
-use tests::cluster::{TIMEOUT, binaries, eventually, http};
+use testkit::cluster::{TIMEOUT, binaries, eventually, http};
 use tests::replay::dynamic::{Connection, StreamEvent, Wire, from_json, to_json};
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;

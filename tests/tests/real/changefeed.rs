@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use tests::cluster::{TIMEOUT, http, ports};
-use tests::real::{Program, Scenario};
+use testkit::cluster::{TIMEOUT, http, ports};
+use testkit::real::{Program, Scenario};
 
 pub struct Changefeed {
     url: String,

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tests::cluster::{Process, Start};
-use tests::real::{DEADLINE, Options, RealCluster, Scenario};
+use testkit::cluster::{Process, Start};
+use testkit::real::{DEADLINE, Options, RealCluster, Scenario};
 
 const JARS: [&str; 3] = ["tikv-client-java.jar", "slf4j-api.jar", "slf4j-simple.jar"];
 /// The number of writes that shows that a client works. It exceeds the number that can be in flight.

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::binaries;
-use tests::real::PdCtl;
+use testkit::cluster::binaries;
+use testkit::real::PdCtl;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tests::cluster::http;
-use tests::real::{FAILOVER, Scenario};
+use testkit::cluster::http;
+use testkit::real::{FAILOVER, Scenario};
 
 #[tokio::test]
 #[ignore = "needs real programs"]

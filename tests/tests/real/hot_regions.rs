@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::http;
-use tests::real::Scenario;
+use testkit::cluster::http;
+use testkit::real::Scenario;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

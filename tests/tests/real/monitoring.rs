@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 use proto::pdpb::{QueryRegionRequest, ReportBucketsRequest, RequestHeader};
 use proto::{metapb, pdpb::pd_client::PdClient};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
-use tests::real::{Program, Scenario};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::real::{Program, Scenario};
 use tests::writes::{WritePlan, Writers};
 
 use crate::prometheus::Prometheus;

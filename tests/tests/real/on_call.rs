@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tests::real::{ANY_CODE, DEADLINE, Scenario};
+use testkit::real::{ANY_CODE, DEADLINE, Scenario};
 use tokio::time::sleep;
 
 use crate::prometheus::Prometheus;

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Process, Start, TIMEOUT, eventually, http, ports};
+use testkit::cluster::{Cluster, Process, Start, TIMEOUT, eventually, http, ports};
 use tests::writes::without_scheme;
 
 const ALERTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/prometheus/alerts.yml");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tests::real::{ANY_CODE, Scenario, Server};
+use testkit::real::{ANY_CODE, Scenario, Server};
 
 #[tokio::test]
 #[ignore = "needs real programs"]

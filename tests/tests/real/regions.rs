@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tests::real::Scenario;
+use testkit::real::Scenario;
 
 /// TiKV sends no heartbeats while it applies a split into thousands of Regions, which can take long on a small machine.
 const STORE_STALLS: &[&str] = &["STORE_DISCONNECTED", "REGION_NO_QUORUM"];

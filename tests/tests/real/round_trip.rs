@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tests::real::{Program, Scenario, Sql};
+use testkit::real::{Program, Scenario, Sql};
 use tests::switch::read;
 use tests::timestamp_clients::TimestampClients;
 

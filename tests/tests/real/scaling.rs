@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tests::real::{STORE_AWAY, Scenario};
+use testkit::real::{STORE_AWAY, Scenario};
 
 const ZONES: [&str; 3] =
     ["server.labels.zone = 'z1'", "server.labels.zone = 'z2'", "server.labels.zone = 'z3'"];

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::Result;
-use tests::certificates::{Authority, VALID, sections};
-use tests::real::{Options, Scenario};
+use testkit::certificates::{Authority, VALID, sections};
+use testkit::real::{Options, Scenario};
 
 const ROLES: &str =
     "[security.roles]\nmember = ['pd']\nstore = ['tikv']\noperate = ['tidb']\nadmin = ['ops']";

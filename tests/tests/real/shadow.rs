@@ -1,7 +1,7 @@
 //! A shadow watches a real tikv/pd. The stores are our own, so this needs no other real program.
 
 use anyhow::Result;
-use tests::real::{Program, Scenario};
+use testkit::real::{Program, Scenario};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs real programs"]

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use mysql_async::prelude::Queryable;
-use tests::cluster::http;
-use tests::real::{STORE_AWAY, Scenario};
+use testkit::cluster::http;
+use testkit::real::{STORE_AWAY, Scenario};
 
 #[tokio::test]
 #[ignore = "needs real programs"]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use proto::codec::WholeMessageCodec;
-use tests::cluster::http;
-use tests::real::{STORE_AWAY, Scenario, Server};
+use testkit::cluster::http;
+use testkit::real::{STORE_AWAY, Scenario, Server};
 use tonic::transport::Endpoint;
 
 #[tokio::test]

@@ -6,7 +6,7 @@ mod microservices;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use tests::real::{Program, Scenario};
+use testkit::real::{Program, Scenario};
 
 pub fn tikv_pd() -> Result<PathBuf> {
     Scenario::options(3, 0)?.programs.path(Program::TikvPd)

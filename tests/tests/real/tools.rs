@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tests::real::{Program, RealCluster, Scenario};
+use testkit::real::{Program, RealCluster, Scenario};
 
 use crate::changefeed::Changefeed;
 

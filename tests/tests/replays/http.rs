@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
-use tests::cluster::{TIMEOUT, eventually, http};
+use testkit::cluster::{TIMEOUT, eventually, http};
 use tests::replay::answer::{RecordedAnswer, ServerNames, differences};
 use tests::replay::dynamic::Wire;
 use tests::replay::feed::Feed;

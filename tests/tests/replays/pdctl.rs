@@ -289,7 +289,7 @@ fn help_of(base: &str, command: &str) -> Result<String> {
 }
 
 fn typed(base: &str, line: &[String]) -> Result<Output> {
-    Command::new(tests::cluster::binaries::pd_ctl()?)
+    Command::new(testkit::cluster::binaries::pd_ctl()?)
         .args(["-u", base])
         .args(line)
         .env_remove("PD_ADDR")

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use tests::cluster::binaries;
+use testkit::cluster::binaries;
 use tests::replay::server::Server;
 
 const EXAMPLES: &str = include_str!("../../data/pdctl-manuals.txt");

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tests::cluster::{Cluster, Setup};
+use testkit::cluster::{Cluster, Setup};
 use tests::replay::tidb::player::{TidbPlayer, TidbReport};
 
 /// How often the leader is killed.

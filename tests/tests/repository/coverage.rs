@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use tests::cluster::http;
+use testkit::cluster::http;
 use tests::coverage;
 use tests::replay::server::Server;
 

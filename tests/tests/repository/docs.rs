@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::binaries;
+use testkit::cluster::binaries;
 
 use crate::root;
 

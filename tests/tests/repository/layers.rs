@@ -10,10 +10,13 @@ use crate::root;
 
 /// The top-level directories, from the lowest layer to the highest. A crate and its tests may use the crates of lower layers
 /// and those in its own directory, among which cargo already forbids cycles.
-const LAYERS: [&[&str]; 4] = [
+const LAYERS: [&[&str]; 7] = [
     &["api", "disk", "input", "proto", "tls"],
     &["dashboard", "pd-client", "raft-core", "scheduler"],
-    &["models", "pd-server", "store"],
+    &["models"],
+    &["testkit"],
+    &["pd-server", "store"],
+    &["tools"],
     &["fuzz", "sim", "tests"],
 ];
 

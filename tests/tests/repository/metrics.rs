@@ -8,9 +8,9 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::external;
 use tests::pattern::matches;
-use tests::tools;
 
 use crate::{ensure_page_is_current, root};
 
@@ -434,7 +434,7 @@ fn named(text: &str) -> BTreeSet<String> {
 /// Checks that Prometheus can parse the page. Its remarks about names are ignored, because the names are those of
 /// tikv/pd.
 fn check_with_promtool(text: &str) -> Result<()> {
-    if !tools::has(&["promtool", "--version"], "prometheus")? {
+    if !external::has(&["promtool", "--version"], "prometheus")? {
         return Ok(());
     }
     let mut tool = Command::new("promtool")

@@ -1,17 +1,17 @@
 //! The planner passes the scenarios of `make simulate`, and two runs print the same.
 
 use anyhow::{Context, Result, ensure};
-use tests::simulation::{self, Scenario, play};
+use tools::simulator::{self, Scenario, play};
 
 const SEED: u64 = 7;
 
 /// Plays every `step`-th scenario and returns their rows.
 fn rows(step: usize) -> Result<Vec<String>> {
     let mut rows = Vec::new();
-    for path in simulation::all()?.into_iter().step_by(step) {
-        let name = simulation::name(&path);
+    for path in simulator::all()?.into_iter().step_by(step) {
+        let name = simulator::name(&path);
         let played = play(&Scenario::read(&path)?, SEED, None).with_context(|| name.clone())?;
-        rows.push(simulation::row(&name, &played));
+        rows.push(simulator::row(&name, &played));
     }
     Ok(rows)
 }

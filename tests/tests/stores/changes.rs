@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use proto::metapb::PeerRole;
 use serde_json::Value;
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
 use tests::membership::{group_is, leader};
 
 /// Returns whether a `pd-ctl` command succeeded, and its output.

@@ -7,7 +7,7 @@ use http::StatusCode;
 use hyper::Method;
 use proto::metapb::StoreState;
 use serde_json::Value;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http as web};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http as web};
 use tests::writes::{WritePlan, Writers};
 
 const PLAN: WritePlan = WritePlan { writers: 4, keys_each: 50, value_size: 100 };

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use proto::pdpb::{GetGcSafePointRequest, RequestHeader, pd_client::PdClient};
-use tests::cluster::{Cluster, Setup};
+use testkit::cluster::{Cluster, Setup};
 use tests::writes::{again, without_scheme};
 use tikv_client::TransactionClient;
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use hyper::{Method, StatusCode};
 use proto::pdpb::StoreStats;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
 use tests::membership::under_one_leader;
 use tests::writes::{WritePlan, Writers};
 use tokio::task::JoinSet;

@@ -8,7 +8,7 @@ use hyper::Method;
 use pd_client::Client;
 use proto::metapb::PeerRole;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 
 /// Labels of the stores. The fourth one gets replicas only by rules that name its engine.
 const LABELS: [&str; 4] = ["disk=ssd", "disk=ssd", "disk=hdd", "engine=tiflash"];

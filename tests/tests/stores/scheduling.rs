@@ -9,7 +9,7 @@ use hyper::Method;
 use pd_client::Client;
 use proto::metapb::PeerRole;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, Store, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, Store, TIMEOUT, eventually, http};
 use tests::writes::{WritePlan, Writers, again, stock_raw_client};
 use tokio::task::JoinSet;
 

@@ -5,8 +5,8 @@ use anyhow::{Context, Result, ensure};
 use proto::kvrpcpb;
 use proto::metapb::PeerRole;
 use proto::tikvpb::tikv_client::TikvClient;
-use tests::cluster::socket::WatchedConnection;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
+use testkit::cluster::socket::WatchedConnection;
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually};
 use tests::writes::{again, stock_raw_client};
 
 const KEY: &str = "key";

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use pd_client::Client;
 use proto::metapb::{Peer, PeerRole, StoreState};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::writes::{WritePlan, Writers};
 
 const PLAN: WritePlan = WritePlan { writers: 4, keys_each: 100, value_size: 1 << 10 };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::{Cluster, HeldRegion, Setup, TIMEOUT, eventually};
+use testkit::cluster::{Cluster, HeldRegion, Setup, TIMEOUT, eventually};
 use tests::writes::{WritePlan, Writers};
 
 /// 4 x 200 keys of 1 KiB are 800 KB, which makes several Regions.

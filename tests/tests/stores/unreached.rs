@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use proto::metapb::PeerRole;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
 
 /// Returns the summary of the check for such stores.
 async fn named(cluster: &Cluster) -> Result<Option<String>> {

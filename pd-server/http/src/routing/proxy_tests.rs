@@ -12,15 +12,12 @@ use pd_front::Responder::Leader;
 use pd_member::pd::Pd;
 use pd_records::config::{Config, Flags};
 use tokio::sync::{Notify, Semaphore};
+use testkit::cluster::ports;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::routing::nothing_done;
-
-#[allow(dead_code, reason = "the crate `tests` uses the rest")]
-#[path = "../../../../tests/src/cluster/ports.rs"]
-mod ports;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 

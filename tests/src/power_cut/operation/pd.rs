@@ -4,9 +4,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
+use testkit::cluster::{TIMEOUT, encryption_toml, eventually, http};
 
 use super::{SIZES, write_sizes, write_small};
-use crate::cluster::{TIMEOUT, encryption_toml, eventually, http};
 use crate::membership::{group_is, leader, leader_url};
 use crate::power_cut::clients::Writer;
 use crate::power_cut::ledger::Fact;

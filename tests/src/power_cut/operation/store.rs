@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use testkit::cluster::{TIMEOUT, eventually};
 
 use super::{SIZES, write_sizes, write_small};
-use crate::cluster::{TIMEOUT, eventually};
 use crate::format_1;
 use crate::power_cut::clients::Writer;
 use crate::power_cut::ledger::Fact;

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use testkit::cluster::{Start, TIMEOUT, eventually};
 
-use crate::cluster::{Start, TIMEOUT, eventually};
 use call::{Lines, TraceLine};
 use files::Files;
 pub use files::{Synced, TimedEvent};

@@ -8,10 +8,10 @@ use anyhow::{Context, Result, ensure};
 use hyper::{Method, StatusCode};
 use prost_reflect::DynamicMessage;
 use serde_json::{Value, json};
+use testkit::cluster::{TIMEOUT, http};
 use tokio::sync::Mutex;
 use tonic::{Code, Status};
 
-use crate::cluster::{TIMEOUT, http};
 use crate::replay::dynamic::{Connection, DynamicStream, Rpc, StreamEvent, Wire, to_json};
 
 /// Pause before a call is repeated.

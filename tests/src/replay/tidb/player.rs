@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::Method;
 use serde_json::{Value, json};
+use testkit::cluster::{TIMEOUT, eventually};
 
 use super::line::{self, Line, TidbDirection};
 use super::members::{Members, RecordedCall};
@@ -17,7 +18,6 @@ use super::sessions::{Rival, Sessions};
 use super::translation::TidbTranslation;
 use super::watch::WatchStream;
 use super::writes::Writes;
-use crate::cluster::{TIMEOUT, eventually};
 use crate::replay::tikv::command::number;
 use crate::replay::tikv::shape;
 

@@ -8,9 +8,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::Method;
 use serde_json::{Value, json};
+use testkit::cluster::{TIMEOUT, eventually};
 
 use super::members::Members;
-use crate::cluster::{TIMEOUT, eventually};
 
 /// The borders of the recorded Regions, from the recorded responses so far.
 #[derive(Debug, Default)]

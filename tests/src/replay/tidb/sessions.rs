@@ -11,11 +11,11 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::TryFutureExt;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use testkit::cluster::TIMEOUT;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::members::Members;
-use crate::cluster::TIMEOUT;
 
 /// Interval at which each lease is kept alive. The shortest recorded lease lasts 10 s.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(1);

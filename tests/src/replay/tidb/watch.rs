@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use testkit::cluster::TIMEOUT;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::members::Members;
-use crate::cluster::TIMEOUT;
 use crate::replay::dynamic::{DynamicStream, Rpc, StreamEvent, from_json, to_json};
 use crate::replay::tikv::command::number;
 

@@ -9,7 +9,7 @@ use hyper::{Method, StatusCode};
 use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_client::WatchClient;
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
 use tests::membership::{EXIT_NO_RESTART, ends, group_is, join, leader, leader_url, roles_at};
 use tonic::Code;
 

@@ -2,7 +2,7 @@
 //! the group, return after its directory was lost, or extend the group. It never starts a second group.
 
 use anyhow::{Result, ensure};
-use tests::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http, ports};
+use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http, ports};
 use tests::membership::{ends, group_is, leader_url};
 
 /// Returns the value of a flag in a member's command line.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
-use tests::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
 use tests::membership::group_is;
 
 const ALL: [&str; 3] = ["pd-1", "pd-2", "pd-3"];

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use hyper::{Method, StatusCode};
 use pd_client::Client;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
 use tests::membership::{group_is, leader, leader_url};
 
 const ALL: [&str; 3] = ["pd-1", "pd-2", "pd-3"];

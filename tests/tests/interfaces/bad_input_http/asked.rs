@@ -9,7 +9,7 @@ use hyper::{Method, Request};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use tests::cluster::TIMEOUT;
+use testkit::cluster::TIMEOUT;
 use tests::coverage;
 use tests::replay::server::Server;
 use tokio::task::JoinSet;

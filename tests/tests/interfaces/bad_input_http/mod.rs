@@ -8,7 +8,7 @@ mod named;
 use anyhow::{Context, Result, bail, ensure};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
-use tests::cluster::TIMEOUT;
+use testkit::cluster::TIMEOUT;
 
 use anything::{body, piece, query};
 use asked::{Asked, filled, is_known_500, reads_a_body};

@@ -13,7 +13,7 @@ use hyper_util::rt::TokioExecutor;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
-use tests::certificates::{Authority, VALID};
+use testkit::certificates::{Authority, VALID};
 use tls::{Protocol, Tls};
 use tokio::time::timeout;
 use tonic::Code;

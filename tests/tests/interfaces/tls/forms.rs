@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::binaries;
-use tests::tools;
+use testkit::cluster::binaries;
+use testkit::external;
 use tls::{Protocol, Settings, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -96,7 +96,8 @@ fn ensure_fails_with<T, E: ToString>(result: Result<T, E>, reason: &str) -> Resu
 /// One test makes all checks, because making the certificates takes longer than any of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_that_go_accepts_are_accepted_and_others_are_explained() -> Result<()> {
-    if !tools::has(&["openssl", "version"], "openssl")? || !tools::has(&["curl", "--version"], "curl")? {
+    if !external::has(&["openssl", "version"], "openssl")? || !external::has(&["curl", "--version"], "curl")?
+    {
         return Ok(());
     }
     let directory = tempfile::tempdir()?;

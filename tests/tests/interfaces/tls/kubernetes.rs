@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::Result;
-use tests::tools;
+use testkit::external;
 use tls::{Settings, Tls};
 
 use super::{all_answer, like_tiup, prepare};
@@ -26,7 +26,7 @@ fn mount(secret: &Path, version: &str) -> Result<Settings> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_uses_a_mounted_secret_and_follows_its_renewal() -> Result<()> {
-    if !tools::has(&["openssl", "version"], "openssl")? {
+    if !external::has(&["openssl", "version"], "openssl")? {
         return Ok(());
     }
     let secret = tempfile::tempdir()?;

@@ -34,9 +34,9 @@ use proto::pdpb::{
 };
 use proto::raftcore::Greeting;
 use proto::raftcore::raft_client::RaftClient;
-use tests::certificates::{Authority, VALID, cluster_with, sections};
-use tests::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http, ports, stores_up};
-use tests::tools;
+use testkit::certificates::{Authority, VALID, cluster_with, sections};
+use testkit::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http, ports, stores_up};
+use testkit::external;
 use tls::{Protocol, Settings, Tls, without_scheme};
 use tokio::io::AsyncReadExt;
 use tokio::process::Child;
@@ -233,7 +233,7 @@ async fn known_tools_connect_with_their_usual_flags() -> Result<()> {
         (["etcdctl", "version"], "etcd-client"),
         (["prometheus", "--version"], "prometheus"),
     ] {
-        if !tools::has(&question, package)? {
+        if !external::has(&question, package)? {
             return Ok(());
         }
     }

@@ -3,16 +3,16 @@
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use tests::certificates::{Authority, VALID};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
-use tests::tools;
+use testkit::certificates::{Authority, VALID};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::external;
 use tls::{Tls, without_scheme};
 
 use super::{all_answer, get, prepare, replace};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_client_without_a_cheaper_key_exchange_gets_p384() -> Result<()> {
-    if !tools::has(&["openssl", "version"], "openssl")? {
+    if !external::has(&["openssl", "version"], "openssl")? {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;

@@ -5,8 +5,8 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use proto::etcdserverpb::AuthStatusRequest;
 use proto::etcdserverpb::auth_client::AuthClient;
-use tests::certificates::{Authority, VALID};
-use tests::tools;
+use testkit::certificates::{Authority, VALID};
+use testkit::external;
 use tls::Tls;
 
 use super::{ROLES, channel, connect, prepare};
@@ -46,7 +46,7 @@ const STEPS: [(&str, &str, &str); 28] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcdctl_manages_users_and_roles() -> Result<()> {
-    if !tools::has(&["etcdctl", "version"], "etcd-client")? {
+    if !external::has(&["etcdctl", "version"], "etcd-client")? {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;

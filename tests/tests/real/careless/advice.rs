@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use tests::cluster::{binaries, http};
+use testkit::cluster::{binaries, http};
 use tests::switch::Clients;
 use tokio::time::{sleep, timeout};
 

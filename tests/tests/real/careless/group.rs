@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, ensure};
 use pd_client::old_group::OldGroup;
-use tests::cluster::{Process, Start, binaries, http, ports};
+use testkit::cluster::{Process, Start, binaries, http, ports};
 use tests::switch::Sites;
 use tokio::time::{sleep, timeout};
 

@@ -16,8 +16,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use tests::cluster::binaries;
-use tests::real::{Program, Scenario};
+use testkit::cluster::binaries;
+use testkit::real::{Program, Scenario};
 use tokio::try_join;
 
 use differences::{Differences, Trial, UNCHANGED};

@@ -11,7 +11,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde_json::json;
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::replay::dynamic::{Connection, Wire};
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;

@@ -4,8 +4,8 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use tests::cluster::{Process, eventually, http};
-use tests::real::DEADLINE;
+use testkit::cluster::{Process, eventually, http};
+use testkit::real::DEADLINE;
 use tokio::process::Command;
 
 use super::sandbox::{self, NODE, SERVICES, programs};

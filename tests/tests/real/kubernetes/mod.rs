@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tests::cluster::{eventually, http};
-use tests::real::DEADLINE;
+use testkit::cluster::{eventually, http};
+use testkit::real::DEADLINE;
 
 use self::control_plane::{Object, kubectl, list};
 

@@ -2,8 +2,8 @@
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use tests::cluster::Process;
-use tests::real::{TIDB_TOML, TIKV_TOML};
+use testkit::cluster::Process;
+use testkit::real::{TIDB_TOML, TIKV_TOML};
 
 use super::control_plane::{call, get, kubectl};
 use super::sandbox::{self, programs};

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
-use tests::cluster::{Process, http};
-use tests::real::Program;
+use testkit::cluster::{Process, http};
+use testkit::real::Program;
 use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio::time::timeout;

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::{Process, Start, binaries};
-use tests::real::{Programs, Scenario};
+use testkit::cluster::{Process, Start, binaries};
+use testkit::real::{Programs, Scenario};
 use tokio::process::Command;
 
 pub const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

@@ -1,8 +1,8 @@
 //! A cluster with TiKV and TiDB under SQL load, which tidb-operator manages.
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::{Process, binaries};
-use tests::real::{PdCtl, Transfers};
+use testkit::cluster::{Process, binaries};
+use testkit::real::{PdCtl, Transfers};
 
 use super::control_plane::{Object, get, kubectl};
 use super::operator::{MEMBERS, Operator};

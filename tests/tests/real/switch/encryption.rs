@@ -8,8 +8,8 @@ use pd_client::old_group::{OldGroup, Recipient};
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{RegionHeartbeatRequest, RequestHeader};
-use tests::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports};
-use tests::real::{PdCtl, Scenario};
+use testkit::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports};
+use testkit::real::{PdCtl, Scenario};
 use tests::switch::Sites;
 
 use super::tikv_pd;

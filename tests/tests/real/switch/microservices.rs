@@ -7,8 +7,8 @@ use pd_client::old_group::OldGroup;
 use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use serde_json::json;
-use tests::cluster::{binaries, http, ports};
-use tests::real::{DEADLINE, Program, Scenario};
+use testkit::cluster::{binaries, http, ports};
+use testkit::real::{DEADLINE, Program, Scenario};
 
 use crate::round_trip::{allow, replace};
 

@@ -8,8 +8,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tests::cluster::{binaries, ports};
-use tests::real::{DEADLINE, PdCtl, Program, Programs, Scenario, TIDB_TOML, TIKV_TOML};
+use testkit::cluster::{binaries, ports};
+use testkit::real::{DEADLINE, PdCtl, Program, Programs, Scenario, TIDB_TOML, TIKV_TOML};
 use tokio::process::Command;
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@ mod host;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
-use tests::cluster::{TIMEOUT, binaries, eventually, http, ports};
-use tests::real::{DEADLINE, Sql, Transfers};
+use testkit::cluster::{TIMEOUT, binaries, eventually, http, ports};
+use testkit::real::{DEADLINE, Sql, Transfers};
 use tokio::process::Command;
 
 use self::host::{Host, NEW, OLD};

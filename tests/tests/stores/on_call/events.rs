@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
-use tests::cluster::{TIMEOUT, eventually, http};
+use testkit::cluster::{TIMEOUT, eventually, http};
 
 use super::Scene;
 

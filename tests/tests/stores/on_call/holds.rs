@@ -10,7 +10,7 @@ use proto::metapb::{Peer, PeerRole};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::json;
-use tests::cluster::{eventually, http};
+use testkit::cluster::{eventually, http};
 
 use super::{LONG, Scene};
 

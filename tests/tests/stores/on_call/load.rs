@@ -9,7 +9,7 @@ use axum::routing::get;
 use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use serde_json::json;
-use tests::cluster::{eventually, http};
+use testkit::cluster::{eventually, http};
 use tests::mock_stores::CAPACITY;
 
 use super::{LONG, Scene};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually};
 use tests::mock_stores::{self, MockStores};
 use tokio::process::Command;
 

@@ -10,7 +10,7 @@ use proto::tikvpb::batch_commands_request::{Request, request::Cmd as Command};
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::{BatchCommandsEmptyRequest, BatchCommandsRequest, BatchCommandsResponse};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;

@@ -2,7 +2,7 @@
 //! acknowledged from memory alone.
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::{Cluster, Setup};
+use testkit::cluster::{Cluster, Setup};
 use tests::writes::{again, stock_raw_client};
 
 const WRITES: u32 = 1_000;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use pd_client::Client;
-use tests::cluster::{Cluster, Setup, TIMEOUT};
+use testkit::cluster::{Cluster, Setup, TIMEOUT};
 use tests::writes::{WritePlan, Writers, again, stock_raw_client, without_scheme};
 use tikv_client::{KvPair, TransactionClient};
 

@@ -166,8 +166,9 @@ function watch() {
   watched = moment();
   if (paused.peek()) return;
   const silent = passed(pulse.came);
-  // A page that becomes visible again shows its old data until new data arrives.
-  const isPatient = document.hidden || passed(opened) < OLD_MS;
+  // A page that becomes visible again shows its old data until new data arrives. Data that is already marked as outdated
+  // stays so.
+  const isPatient = current.peek() && (document.hidden || passed(opened) < OLD_MS);
   current.value = !isCut && silent < (isPatient ? HIDDEN_OLD_MS : OLD_MS);
   if (document.hidden) return;
   const followed = passed(begun);

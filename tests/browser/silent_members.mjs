@@ -44,6 +44,7 @@ async function hangs(context, server) {
   const since = Date.now();
   server.state.hangs = true;
   await showsStatus(page, since, /^unknown$/, "the only member hangs");
+  await staysUnknownAfterBeingBusy(page);
   assert.match(await page.title(), /^unknown since \d\d:\d\d:\d\d UTC · Overview/);
   await showsIcon(page, "#6b7280");
   await waitForText(page, "h1", /^Overview as of \d\d:\d\d:\d\d UTC$/);
@@ -58,6 +59,16 @@ async function hangs(context, server) {
   await waitForText(page, "#verdict", /degraded/);
   await waitForText(page, "h1", /^Overview$/);
   await slept(page, server);
+}
+
+/** A page that was too busy to receive data waits for it, but that must not bring back a status that it has given up. */
+async function staysUnknownAfterBeingBusy(page) {
+  const title = await page.evaluate(async () => {
+    for (const end = performance.now() + 1_500; performance.now() < end; );
+    await new Promise((resolve) => setTimeout(resolve, 500));
+    return document.title;
+  });
+  assert.match(title, /^unknown since/);
 }
 
 /** The member that serves the page hangs. The page and its panels continue with another one. */

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use tests::cluster::{TIMEOUT, eventually, http};
+use testkit::cluster::{TIMEOUT, eventually, http};
 
 use super::Scene;
 
@@ -33,7 +33,8 @@ async fn a_lost_zone_of_100_stores_is_one_short_entry() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rule_that_cannot_be_met_is_named_everywhere() -> Result<()> {
-    let scene = Scene::start(1, 6, 60, "").await?;
+    // While a Region has an operator, `why` describes that instead.
+    let scene = Scene::start(1, 6, 60, "[schedule]\nleader-schedule-limit = 0\nregion-schedule-limit = 0\n").await?;
     let (url, table) = (&scene.cluster.endpoints()[0], input::key_text::Table { keyspace: None, id: 102 });
     let rule = json!({"group_id": "pd", "id": "orders", "index": 1, "override": true, "role": "voter", "count": 3,
         "start_key": hex::encode(table.start_key()), "end_key": hex::encode(table.end_key()),
@@ -47,9 +48,9 @@ async fn a_rule_that_cannot_be_met_is_named_everywhere() -> Result<()> {
         .await?;
     ensure!(rules.contains("table 102  3 voters with zone in (z1, z2), each in its own zone"), "{rules}");
     let why =
-        scene.expect("why region 1000021", 0, "covers table 102, row 1000000 to before row 2000000").await?;
+        scene.until("why region 1000021", 0, "because\n  placement rule pd/orders needs").await?;
     ensure!(
-        why.contains("because\n  placement rule pd/orders needs")
+        why.contains("covers table 102, row 1000000 to before row 2000000")
             && !why.contains("already")
             && !why.contains("being removed"),
         "{why}"

@@ -252,7 +252,7 @@ codes! {
     TikvPdInstalled, "TIKV_PD_INSTALLED", Degraded, "tikv/pd was installed by accident",
         "tikv/pd has replaced the program file of a running member, or tries to join the group. It cannot start here, so a member that restarts stays down.",
         "Within 15 s, and until a minute after the last attempt to join.",
-        "Install this PD on all members again before any of them restarts. See [tiup.md](tiup.md#if-tiup-has-installed-tikvpd).";
+        "Install pd-rs on all members again before any of them restarts. See [tiup.md](tiup.md#if-tiup-has-installed-tikvpd).";
     ShadowOutdated, "SHADOW_OUTDATED", Degraded, "This shadow cannot read tikv/pd",
         "This shadow cannot read its tikv/pd, so it still shows the cluster as it was at the last attempt that succeeded.",
         "When the data is 30 s old.",

@@ -1,4 +1,4 @@
-//! A shadow: a server that only reads the cluster of a running tikv/pd, to show how this PD would see it.
+//! A shadow: a server that only reads the cluster of a running tikv/pd, to show how pd-rs would see it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -29,6 +29,6 @@ pub struct ShadowReport {
     pub settings_without_effect: Vec<String>,
     /// Regions that have no quorum now. A switch does not change that, so `forecast` does not count them.
     pub without_quorum: u64,
-    /// What this PD would move afterwards.
+    /// What pd-rs would move afterwards.
     pub forecast: Forecast,
 }

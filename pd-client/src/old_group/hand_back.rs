@@ -16,7 +16,7 @@ use crate::Result;
 
 /// Most operations and bytes of one transaction. etcd's defaults allow 128 and 1.5 MiB.
 const PART_MAX: (usize, usize) = (100, 1 << 20);
-/// Paths of the records that only this PD has, below the root of the cluster.
+/// Paths of the records that only pd-rs has, below the root of the cluster.
 const NOT_FOR_TIKV_PD: [&str; 7] =
     ["config/record", "health/", "lease/", "member_name/", "removed_member/", "staged/", "users"];
 /// The path of the record that ends a hand-back. It has the last revision of the group that had the cluster, in decimal.

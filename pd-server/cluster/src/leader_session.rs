@@ -417,7 +417,7 @@ impl LeaderSessions {
 
     /// The ID of another cluster for which this leader has received requests while its own cluster was empty. This happens
     /// if an empty member is started at the URL of a lost group.
-    pub(crate) fn expected_cluster_id(&self) -> Option<u64> {
+    pub fn expected_cluster_id(&self) -> Option<u64> {
         let session = self.begun.borrow();
         Some(session.as_ref()?.expected_cluster_id.load(Relaxed)).filter(|id| *id != 0)
     }
@@ -459,10 +459,7 @@ impl LeaderSessions {
     }
 
     /// Runs `work` in each term in which this member leads, until that term is over.
-    pub(crate) async fn in_each_term<F: Future<Output = ()>>(
-        mut self,
-        work: impl Fn(Arc<LeaderSession>) -> F,
-    ) {
+    pub async fn in_each_term<F: Future<Output = ()>>(mut self, work: impl Fn(Arc<LeaderSession>) -> F) {
         loop {
             let session = self.current.borrow_and_update().clone();
             if let Some(session) = session {

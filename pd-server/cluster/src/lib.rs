@@ -4,12 +4,8 @@
 //!
 //! This crate does not know gRPC calls, HTTP routes or the permissions of callers.
 
-pub mod app_state;
 mod bootstrap;
 mod cluster;
-pub mod events;
-pub mod health;
-pub mod heat;
 pub mod leader_changes;
 mod leader_session;
 pub mod metrics;
@@ -21,7 +17,6 @@ mod regions;
 mod rules;
 mod shadow;
 mod stores;
-pub mod tables;
 mod tool_writes;
 
 pub use bootstrap::BadBootstrap;
@@ -38,6 +33,7 @@ pub use owner::queries::{KnownStore, PlannerQueries};
 pub use owner::requests::{AskSplit, CallError, HeartbeatBatch, Request, StoreAnswer};
 pub use owner::streams::{Outbox, StoreMessage};
 pub use recovery::dr_auto_sync::DrStatus;
+pub use recovery::dr_state_file::keep_dr_state_file;
 pub use recovery::unsafe_recovery::{RecoveryOrder, RecoveryRefusal, TimedRecovery};
 pub use regions::buckets::{BucketReportResult, Buckets};
 pub use regions::hot::HotStore;
@@ -49,9 +45,11 @@ pub use regions::scan::{RegionFilter, RegionScan};
 pub use regions::search::RegionSearch;
 pub use rules::affinity_groups::{GroupPhase, GroupState};
 pub use rules::placement::RuleChangeError;
-
-pub use stores::holds::{HoldError, Holder};
+pub use shadow::follow_shadow;
+pub use stores::growth::record_growth;
+pub use stores::holds::{HOLDS_RECORD, HoldError, Holder, decode_holds};
 pub use stores::labels::{LABELS_MAX, LabelChange};
+pub use stores::log::{changed_store_fields, labels_text};
 pub use stores::min_resolved::MinResolvedView;
 pub use stores::node_states::prepared_bytes;
 pub use stores::published::Stores;

@@ -24,7 +24,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 const FEED_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.
-pub(crate) async fn follow(shadow: Arc<Shadow>, sessions: LeaderSessions) {
+pub async fn follow_shadow(shadow: Arc<Shadow>, sessions: LeaderSessions) {
     let copy = ShadowCopy { shadow, sessions };
     tokio::join!(
         copy.repeat(Part::Records, REST, || copy.copy_records()),

@@ -13,11 +13,14 @@ use pd_kv::keys::Keys;
 use pd_kv::snapshot::Snapshot;
 use pd_kv::state::{Kv, Phase};
 use pd_records::config::BackupConfig;
+use pd_records::utc;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::pd::Pd;
 
+/// The time in the name of a file. It has no colons, which some file systems reject.
+const TIME: &str = "%FT%H-%M-%S";
 /// Longest pause between two looks at the directory.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The pause while this member has nothing worth saving.
@@ -119,17 +122,16 @@ impl Backups {
         file.sync_all()
     }
 
-    /// The time is in UTC and has no colons, which some file systems reject.
     fn path(&self, at: SystemTime) -> PathBuf {
-        let time = humantime::format_rfc3339_seconds(at).to_string().replace(':', "-");
-        self.config.dir.join(format!("{}{time}.snap", self.prefix))
+        let time = utc::format(TIME, at.duration_since(UNIX_EPOCH).unwrap_or_default());
+        self.config.dir.join(format!("{}{time}Z.snap", self.prefix))
     }
 
     /// The files with their times, the oldest first. Those from the future, which a wrong clock has named, count as oldest.
     fn list(&self, now: SystemTime) -> io::Result<Vec<(SystemTime, PathBuf)>> {
         let time = |name: &str| {
-            let (date, time) = name.strip_prefix(&self.prefix)?.strip_suffix(".snap")?.split_once('T')?;
-            humantime::parse_rfc3339(&format!("{date}T{}", time.replace('-', ":"))).ok()
+            let time = name.strip_prefix(&self.prefix)?.strip_suffix("Z.snap")?;
+            Some(UNIX_EPOCH + utc::parse(TIME, time)?)
         };
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.config.dir)? {

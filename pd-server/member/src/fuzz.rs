@@ -1,6 +1,6 @@
 //! Fuzz target for the handshake between members.
 
-use super::identity::MemberIdentity;
+use crate::membership::identity::MemberIdentity;
 
 /// A handshake message that can be decoded must survive encoding and decoding.
 fn handshake(data: &[u8]) {

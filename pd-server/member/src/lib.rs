@@ -5,59 +5,31 @@
 
 pub mod availability;
 pub mod backup;
-mod catch_up;
-mod change_error;
-mod changes;
-mod clock_check;
-mod discovery;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
-mod identity;
-mod joining;
-mod leader_duties;
 pub mod leadership;
 mod listen;
-mod member_directory;
-mod member_records;
-mod members;
-mod membership_end;
+mod membership;
 pub mod migration;
-mod newcomer;
 pub mod pd;
-mod ping;
-mod policy;
-mod raft_directory;
 pub mod region_sync;
-#[cfg(test)]
-mod released_tests;
-mod service;
-mod start_error;
 mod startup;
-mod transfer;
-mod url_check;
-mod waiting;
 
-pub use change_error::MemberChangeError;
-pub use changes::Membership;
-pub use discovery::MemberRefused;
-use discovery::keep_up;
-pub use joining::OtherClusters;
-use joining::look_before_joining;
-use listen::PeerListeners;
 pub use listen::bind;
-pub use member_directory::MemberDirectory;
-
-pub use members::Members;
-pub use membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
+pub use membership::change_error::MemberChangeError;
+pub use membership::changes::Membership;
+pub use membership::discovery::MemberRefused;
+pub use membership::member_directory::MemberDirectory;
+pub use membership::members::Members;
+pub use membership::membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
+pub use membership::ping::answers;
+pub use membership::service::ClusterService;
+pub use membership::url_check::WrongUrl;
 pub use pd_kv::data_dir::{DataDirError, MemberId};
-pub use ping::answers;
-use raft_directory::RaftDirectory;
 use serde::Serialize;
-pub use service::ClusterService;
-pub use start_error::StartError;
-use startup::begin;
-pub use url_check::WrongUrl;
-pub use waiting::Waiting;
+pub use startup::joining::OtherClusters;
+pub use startup::start_error::StartError;
+pub use startup::waiting::Waiting;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {

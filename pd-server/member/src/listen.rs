@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep};
 use tonic::service::Routes;
 use tracing::{debug, info, warn};
 
-use super::service::ClusterService;
+use crate::membership::service::ClusterService;
 
 /// After this time without data the server pings the other member, and closes the connection if no response comes within
 /// the same time. A stopped process or a broken network would otherwise go unnoticed.

@@ -31,8 +31,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tracing::{debug, info, warn};
 
-use crate::clock_check::Facts;
 use crate::leadership::{Leadership, lease_holds};
+use crate::listen::PeerListeners;
+use crate::membership::discovery::keep_up;
+use crate::membership::raft_directory::RaftDirectory;
 use crate::migration::fence::{self, Taker};
 use crate::migration::in_place::{self, Replaced};
 use crate::migration::inheritance::{Inheritance, Origin};
@@ -40,10 +42,10 @@ use crate::migration::old_files::OldFilesService;
 use crate::migration::shadow::Shadow;
 use crate::migration::{Migration, keep_out};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
-use crate::{
-    ClusterService, MemberDirectory, Members, Membership, PeerListeners, RaftDirectory, StartError, Waiting,
-    catch_up, region_sync,
-};
+use crate::startup::clock_check::Facts;
+use crate::startup::joining::look_before_joining;
+use crate::startup::{begin, catch_up};
+use crate::{ClusterService, MemberDirectory, Members, Membership, StartError, Waiting, region_sync};
 
 /// A running member, as the services use it.
 pub struct Pd {
@@ -133,7 +135,7 @@ impl Pd {
         waiting: &Waiting,
     ) -> Result<Self, StartError> {
         if !config.join.is_empty() && DataDir::is_new(&config.data_dir) {
-            crate::look_before_joining(&config.tls, &config.join, waiting).await?;
+            look_before_joining(&config.tls, &config.join, waiting).await?;
         }
         if DataDir::is_new(&config.data_dir) {
             // This comes before the directory is created, so that a failed start leaves no directory behind.
@@ -207,7 +209,7 @@ impl Pd {
             None => (None, origin(replaced, &view, taker).await?),
         };
         let old_urls = replaced.map(Replaced::old_urls).or(config.adopt.as_ref().map(ToString::to_string));
-        let begun = crate::begin(&config, &directory, &data_dir, &runtime, machine, waiting).await;
+        let begun = begin(&config, &directory, &data_dir, &runtime, machine, waiting).await;
         begun.map_err(|error| match old_urls.filter(|_| matches!(origin, Origin::TakenOver(_))) {
             Some(urls) => StartError::AfterFence(Box::new(error), fence::after_fence(&urls, &config.tls)),
             None => error,
@@ -279,7 +281,7 @@ impl Pd {
         let (stopped, directory_raft) = (stop.clone(), raft.clone());
         tasks.spawn(async move {
             let followed = async {
-                let handshakes = crate::keep_up(Arc::clone(&directory));
+                let handshakes = keep_up(Arc::clone(&directory));
                 tokio::join!(
                     Arc::clone(&directory).follow_records(directory_raft),
                     directory.follow_losses(),

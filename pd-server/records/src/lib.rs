@@ -21,6 +21,7 @@ mod revisions;
 pub mod service_middleware;
 pub mod stores;
 pub mod tso;
+pub mod utc;
 
 /// The version of tikv/pd whose protocol this program implements. Clients are told the cluster version instead, as soon
 /// as there is one.

@@ -14,7 +14,7 @@ use crate::root;
 const COVERAGE: &str = "docs/coverage.md";
 
 /// Examples of all steps that the health status suggests. A test of `pd-server` writes them.
-const SUGGESTED: &str = "pd-server/cluster/src/health/next.txt";
+const SUGGESTED: &str = "pd-server/diagnosis/src/health/next.txt";
 
 struct DocPage {
     /// Path in the repository.

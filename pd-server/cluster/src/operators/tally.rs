@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use scheduler::{Cause, OperatorChange, OperatorView, Step, StoreId};
 
+use crate::Cluster;
+
 #[derive(Debug, Default)]
 pub struct OperatorTally {
     /// Operators that have finished, and those that have ended early. The recorder of events takes them.
@@ -43,6 +45,13 @@ impl OperatorTally {
                 self.moved.entry(peer.store).or_default().added += sign * bytes(view);
             }
         }
+    }
+}
+
+impl Cluster {
+    /// For each cause, how many operators have finished and how many have ended early since the last call.
+    pub fn take_ended_operators(&self) -> BTreeMap<Cause, [u64; 2]> {
+        std::mem::take(&mut self.tally.lock().ended)
     }
 }
 

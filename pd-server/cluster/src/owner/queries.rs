@@ -34,8 +34,8 @@ impl KnownStore {
     }
 }
 
-/// Limits one kind of caller to one question to the planner at a time. A question counts until the planner has responded
-/// it, even if its caller has given up. Other callers wait for their turn until their timeout.
+/// Lets one kind of caller send only one query to the planner at a time. A query keeps its permit until the planner has
+/// run it, even if its caller has given up. Other callers wait for the permit until they time out.
 pub struct PlannerQueries(Arc<Semaphore>);
 
 impl Default for PlannerQueries {
@@ -45,18 +45,18 @@ impl Default for PlannerQueries {
 }
 
 impl PlannerQueries {
-    /// Asks the planner between two events of the owner. Returns `None` if there is no response within `max_wait`.
+    /// Runs `query` on the owner's thread, between two of its events. Returns `None` if there is no response within `max_wait`.
     pub async fn ask<T: Send + 'static>(
         &self,
         cluster: &Cluster,
         max_wait: Duration,
-        question: impl FnOnce(&Planner, Time) -> T + Send + 'static,
+        query: impl FnOnce(&Planner, Time) -> T + Send + 'static,
     ) -> Option<T> {
         let asked = async {
-            let place = Arc::clone(&self.0).acquire_owned().await.ok()?;
+            let permit = Arc::clone(&self.0).acquire_owned().await.ok()?;
             let work = move |planner: &mut Planner, now: Time| {
-                let response = question(planner, now);
-                drop(place);
+                let response = query(planner, now);
+                drop(permit);
                 response
             };
             cluster.plan(work).await.ok()

@@ -109,7 +109,7 @@ fn grown(from: &Sample, to: &Sample) -> f64 {
 }
 
 /// Takes a sample of all stores once a minute, and stores the rates.
-pub(crate) async fn record(session: &LeaderSession) {
+pub async fn record_growth(session: &LeaderSession) {
     // The first sample waits until the stores have reported to this leader.
     let mut pause = INTERVAL / 4;
     loop {
@@ -152,6 +152,12 @@ impl crate::Cluster {
     /// Seconds until the store's disk is full. `None` if it does not grow steadily.
     pub fn full_in_s(&self, store: &StoreRecord) -> Option<u64> {
         self.growth.lock().full_in_s(store).map(|(seconds, _)| seconds)
+    }
+
+    /// Like [`Self::full_in_s`], but only once the estimates have found growth for more than `minutes` in a row.
+    pub fn full_in_s_after(&self, store: &StoreRecord, minutes: u64) -> Option<u64> {
+        let (seconds, grown_minutes) = self.growth.lock().full_in_s(store)?;
+        (grown_minutes > minutes).then_some(seconds)
     }
 }
 

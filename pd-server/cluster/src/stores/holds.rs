@@ -16,7 +16,7 @@ use super::selector::of_ids;
 use crate::{CallError, Cluster, LeaderSession};
 
 /// The name of the record, a JSON list.
-pub(crate) const RECORD: &str = "holds";
+pub const HOLDS_RECORD: &str = "holds";
 /// Most holds at the same time.
 const HOLDS_MAX: usize = 128;
 
@@ -75,7 +75,7 @@ pub(crate) struct Holds {
 
 impl Holds {
     pub fn load(kv: &Kv, keys: &Keys, clock: Arc<WallClock>) -> Result<Self, KvError> {
-        let found = kv.get(&keys.health(RECORD))?;
+        let found = kv.get(&keys.health(HOLDS_RECORD))?;
         let stored = found.and_then(|found| serde_json::from_slice(&found.value).ok()).unwrap_or_default();
         Ok(Self { clock, stored: ArcSwap::from_pointee(stored), changing: Mutex::default() })
     }
@@ -95,7 +95,8 @@ fn holds_of(entries: &[Entry]) -> Vec<Hold> {
     entries.iter().map(|it| it.hold.clone()).collect()
 }
 
-pub(crate) fn decode(value: &[u8]) -> Vec<Hold> {
+/// The holds in a value of [`HOLDS_RECORD`], including expired ones.
+pub fn decode_holds(value: &[u8]) -> Vec<Hold> {
     serde_json::from_slice(value).unwrap_or_default()
 }
 
@@ -210,8 +211,12 @@ impl Cluster {
         .map_err(CallError::from)?
     }
 
+    pub fn holds_in_force(&self) -> Vec<Hold> {
+        self.holds.in_force()
+    }
+
     /// Removes expired holds from the record, so that its history gives them an event.
-    pub(crate) async fn drop_expired_holds(&self, session: &LeaderSession) -> Result<(), KvError> {
+    pub async fn drop_expired_holds(&self, session: &LeaderSession) -> Result<(), KvError> {
         // A change that is under way drops them too.
         let Ok(_one) = self.holds.changing.try_lock() else { return Ok(()) };
         let holds = self.holds.entries();
@@ -235,7 +240,7 @@ impl Cluster {
 
     async fn write_holds(&self, session: &LeaderSession, holds: Vec<Entry>) -> Result<(), KvError> {
         let value = serde_json::to_vec(&holds).expect("plain fields are JSON");
-        session.writer.run(vec![Op::put(session.keys.health(RECORD), value)]).await?;
+        session.writer.run(vec![Op::put(session.keys.health(HOLDS_RECORD), value)]).await?;
         self.holds.stored.store(Arc::new(holds));
         Ok(())
     }
@@ -286,7 +291,7 @@ mod tests {
         let left = release(vec![zone.clone().into(), hold("host=h1", &[1]).into()], &[1], &alice).unwrap();
         // The request may be repeated at the next leader.
         let record = serde_json::to_vec(&left).unwrap();
-        assert_eq!(decode(&record), [zone]);
+        assert_eq!(decode_holds(&record), [zone]);
         let left: Vec<Entry> = serde_json::from_slice(&record).unwrap();
         let again = |stores: &[u64]| release(left.clone(), stores, &alice).map(|left| holds_of(&left));
         assert!(again(&[1]).unwrap_err().to_string().ends_with("until alice's hold of zone=z1 ends"));

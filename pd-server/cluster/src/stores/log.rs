@@ -21,7 +21,7 @@ const FIELDS: [Field; 10] = [
     ("git_hash", |store| store.git_hash.clone()),
     ("deploy_path", |store| store.deploy_path.clone()),
     ("start_timestamp", |store| store.start_timestamp.to_string()),
-    ("labels", |store| labels(&store.labels)),
+    ("labels", |store| labels_text(&store.labels)),
     ("node_state", |store| format!("{:?}", store.node_state())),
     ("physically_destroyed", |store| store.physically_destroyed.to_string()),
 ];
@@ -30,7 +30,7 @@ const FIELDS: [Field; 10] = [
 /// deleted.
 pub fn record(before: Option<&Store>, after: Option<&Store>, by: &Author) {
     let Some(id) = before.or(after).map(|store| store.id) else { return };
-    for (field, before, after) in changes(before, after) {
+    for (field, before, after) in changed_store_fields(before, after) {
         line(id, field, &before, &after, by);
     }
 }
@@ -51,7 +51,10 @@ fn line(store: u64, field: &str, before: &str, after: &str, by: &Author) {
 }
 
 /// The name of each changed field, with its values before and after.
-pub(crate) fn changes(before: Option<&Store>, after: Option<&Store>) -> Vec<(&'static str, String, String)> {
+pub fn changed_store_fields(
+    before: Option<&Store>,
+    after: Option<&Store>,
+) -> Vec<(&'static str, String, String)> {
     let printed =
         |store: Option<&Store>| store.map_or_else(String::new, |it| text::StoreText(it).to_string());
     let (Some(old), Some(new)) = (before, after) else {
@@ -61,7 +64,8 @@ pub(crate) fn changes(before: Option<&Store>, after: Option<&Store>) -> Vec<(&'s
     fields.filter(|(_, old, new)| old != new).collect()
 }
 
-pub(crate) fn labels(labels: &[StoreLabel]) -> String {
+/// Labels as `zone=z1,host=h1`.
+pub fn labels_text(labels: &[StoreLabel]) -> String {
     labels.iter().map(|label| format!("{}={}", label.key, label.value)).collect::<Vec<_>>().join(",")
 }
 
@@ -79,13 +83,13 @@ mod tests {
         new.set_node_state(NodeState::Removing);
         let change = |field, before: &str, after: &str| (field, before.to_owned(), after.to_owned());
         assert_eq!(
-            changes(Some(&old), Some(&new)),
+            changed_store_fields(Some(&old), Some(&new)),
             [change("labels", "", "zone=z1"), change("node_state", "Preparing", "Removing")]
         );
         let after_heartbeat = Store { last_heartbeat: 9, ..old.clone() };
-        assert_eq!(changes(Some(&old), Some(&after_heartbeat)), [], "a heartbeat is no change");
-        assert_eq!(changes(None, Some(&old)), [change("record", "", "id:4 address:\"a:1\" ")]);
-        assert_eq!(changes(Some(&old), None), [change("record", "id:4 address:\"a:1\" ", "")]);
+        assert_eq!(changed_store_fields(Some(&old), Some(&after_heartbeat)), [], "a heartbeat is no change");
+        assert_eq!(changed_store_fields(None, Some(&old)), [change("record", "", "id:4 address:\"a:1\" ")]);
+        assert_eq!(changed_store_fields(Some(&old), None), [change("record", "id:4 address:\"a:1\" ", "")]);
     }
 
     /// A new field in the record breaks this test, so that somebody decides whether it is logged.

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use pd_cluster::LeaderSessions;
-use pd_cluster::app_state::AppState;
 use pd_cluster::metrics::Metrics;
+use pd_diagnosis::AppState;
 use pd_front::RequestContext;
 use pd_member::availability::Caller;
 use pd_member::pd::Pd;

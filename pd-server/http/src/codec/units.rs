@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use pd_records::utc;
+
 /// Binary units in rising order.
 const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
 
@@ -23,12 +25,7 @@ pub fn size(bytes: u64) -> String {
 
 /// A time since 1970 as `2026-11-23T20:30:38.62042895Z`: RFC 3339 without trailing zeros.
 pub fn time(since_epoch: Duration) -> String {
-    let at = std::time::UNIX_EPOCH + since_epoch;
-    let mut text = humantime::format_rfc3339_nanos(at).to_string();
-    text.pop();
-    trim_fraction(&mut text);
-    text.push('Z');
-    text
+    utc::format("%FT%T%.fZ", since_epoch)
 }
 
 fn trim_fraction(text: &mut String) {

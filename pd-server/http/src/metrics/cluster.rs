@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::Code;
-use pd_cluster::health::HealthMonitor;
+use pd_cluster::Cluster;
 use pd_cluster::metrics::Families;
-use pd_cluster::{Cluster, health};
+use pd_diagnosis::health;
+use pd_diagnosis::health::HealthMonitor;
 use pd_records::config::ReplicatedConfig;
 use proto::metapb;
 use proto::metapb::NodeState;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::{ApiError, Health};
 use axum::extract::{RawQuery, State};
 use dashboard::response;
-use pd_cluster::health::HealthMonitor;
+use pd_diagnosis::health::HealthMonitor;
 use pd_front::Need::Read;
 use pd_front::Responder::LeaderOrLocal;
 

@@ -6,8 +6,8 @@ use api::{ApiError, HeatMap};
 use axum::extract::{RawQuery, State};
 use dashboard::response;
 use http::HeaderMap;
-use pd_cluster::heat::{self, HeatQuery, KEPT_MS, MEASURES};
-use pd_cluster::tables::TableNames;
+use pd_diagnosis::heat_map::{self, HeatQuery, KEPT_MS, MEASURES};
+use pd_diagnosis::tables::TableNames;
 use pd_front::Need::Read;
 use pd_front::Responder::LeaderOrLocal;
 use pd_kv::keys::Keys;
@@ -58,6 +58,6 @@ async fn heat(
     let ((start, end), until_ms) = (given.key_range()?, now_ms());
     let since_ms = given.time_ms("since_ms")?.unwrap_or(0).clamp(until_ms.saturating_sub(KEPT_MS), until_ms);
     let query = HeatQuery { measure, since_ms, until_ms, start, end };
-    let map = read_locally(&pd, heat::map(&pd.kv, &Keys::new(pd.cluster_id()), &tables, query)).await?;
+    let map = read_locally(&pd, heat_map::map(&pd.kv, &Keys::new(pd.cluster_id()), &tables, query)).await?;
     Ok(response::packed_json(&map, &headers))
 }

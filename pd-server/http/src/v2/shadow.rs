@@ -5,8 +5,8 @@ use std::sync::Arc;
 use api::{ApiError, Code, ShadowReport};
 use axum::extract::{RawQuery, State};
 use dashboard::response;
-use pd_cluster::health::HealthMonitor;
-use pd_cluster::health::forecast::to_api;
+use pd_diagnosis::health::HealthMonitor;
+use pd_diagnosis::health::forecast::to_api;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 use pd_member::pd::Pd;
@@ -24,7 +24,7 @@ pub fn routes() -> Vec<Route> {
 }
 
 /// On a server that was started with `--shadow`: what would prevent a switch from tikv/pd, which settings would have no effect,
-/// and what this PD would move.
+/// and what pd-rs would move.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/shadow",

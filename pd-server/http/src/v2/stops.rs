@@ -6,8 +6,8 @@ use api::{ApiError, Hold, HoldList, HoldRequest, StopCheck};
 use axum::extract::RawQuery;
 use bytes::Bytes;
 use dashboard::response;
-use pd_cluster::health::mutes::{Unmutable, check_time_and_author};
 use pd_cluster::{CallError, Cluster, HoldError, Holder};
+use pd_diagnosis::health::mutes::{Unmutable, check_time_and_author};
 use pd_front::Need::{Operate, Read};
 use pd_front::Responder::Leader;
 

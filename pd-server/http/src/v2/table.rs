@@ -6,7 +6,7 @@ use api::{ApiError, TableRange};
 use axum::extract::{RawQuery, State};
 use dashboard::response;
 use input::key_text::Table;
-use pd_cluster::tables::{Found, TableNames};
+use pd_diagnosis::tables::{Found, TableNames};
 use pd_front::Need::Read;
 use pd_front::Responder::Local;
 use tokio::time::timeout;

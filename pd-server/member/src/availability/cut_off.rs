@@ -16,8 +16,9 @@ use tracing::{debug, warn};
 
 use super::Caller;
 use super::callers::SILENCE_S;
-use crate::service::channel;
-use crate::{MemberId, Membership, policy};
+use crate::membership::policy;
+use crate::membership::service::channel;
+use crate::{MemberId, Membership};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A follower that has not repeated its report for this long has no seekers any more.

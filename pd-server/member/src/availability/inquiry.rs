@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use super::cause::{Cause, Finding, Witness, millis};
-use crate::service::channel;
+use crate::membership::service::channel;
 use crate::{Member, MemberId, Membership};
 
 /// How long a member gets to respond on a fast network.

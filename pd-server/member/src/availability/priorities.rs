@@ -11,7 +11,8 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::probation::Probations;
-use crate::{MemberId, Membership, policy};
+use crate::membership::policy;
+use crate::{MemberId, Membership};
 
 /// The name of the record with the [`Probations`].
 const RECORD: &str = "probations";

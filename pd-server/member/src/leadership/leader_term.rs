@@ -18,9 +18,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::Leadership;
+use crate::membership::member_records;
 use crate::migration::Migration;
 use crate::migration::inheritance::Origin;
-use crate::{Members, Membership, member_records};
+use crate::{Members, Membership};
 
 /// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so that one or
 /// two slow writes do no harm.

@@ -196,7 +196,7 @@ sections! {
         wait_region_split_timeout: ReadableDuration = seconds(30), AtOnce, "maximum time to wait for the Regions of a new keyspace";
         check_region_split_interval: ReadableDuration = millis(50), AtOnce,
             "interval at which PD checks whether a new keyspace has its Regions", range: "1ms..100ms";
-        meta_service_groups: Value = Value::Null, NotYet, "groups that store keyspace metadata", changed_by: Some("this PD does not support it");
+        meta_service_groups: Value = Value::Null, NotYet, "groups that store keyspace metadata", changed_by: Some("pd-rs does not support it");
     }
 
     /// Services that tikv/pd can run apart.

@@ -89,7 +89,7 @@ pub struct Flags {
     #[arg(long, value_name = "URL")]
     pub adopt: Option<String>,
 
-    /// Only watch the cluster of the tikv/pd running at this client URL, and show how this PD would see it. A shadow changes
+    /// Only watch the cluster of the tikv/pd running at this client URL, and show how pd-rs would see it. A shadow changes
     /// nothing there, serves no stores or timestamps, and keeps no data
     #[arg(long, value_name = "URL")]
     pub shadow: Option<String>,

@@ -1,7 +1,7 @@
 //! Barriers of garbage collection, and their records. Clients up to v8.5 call them service safe points.
 
 use std::fmt;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use pd_kv::keys::Keys;
@@ -9,11 +9,10 @@ use pd_kv::state::KeyRange;
 use serde::{Deserialize, Serialize};
 
 use super::GcScope;
+use crate::utc;
 
 /// `expired_at` of a service safe point that never expires.
 pub(super) const NEVER: i64 = i64::MAX;
-/// The last time that can be formatted: the end of the year 9999, in seconds since 1970.
-const LAST_MOMENT_S: u64 = 253_402_300_799;
 
 /// A service, such as a backup, that needs all snapshots from a timestamp on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,9 +69,7 @@ impl GcBarrier {
     /// The name that tikv/pd gives to the type, with all fields.
     pub(super) fn describe(&self, kind: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let expires = self.expires_at_s.map_or("<nil>".to_owned(), |at_s| {
-            let at_s = u64::try_from(at_s).unwrap_or(0).min(LAST_MOMENT_S);
-            let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at_s)).to_string();
-            format!("{} +0000 UTC", at.trim_end_matches('Z').replace('T', " "))
+            utc::format("%F %T +0000 UTC", Duration::from_secs(u64::try_from(at_s).unwrap_or(0)))
         });
         let Self { id, ts, .. } = self;
         write!(f, "{kind} {{ BarrierID: {id:?}, BarrierTS: {ts}, ExpirationTime: {expires:?} }}")

@@ -5,12 +5,16 @@
 use std::fs::{self, File};
 use std::io::{self, BufRead, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use disk::Cipher;
 use parking_lot::Mutex;
 
 use crate::config::Rotation;
+use crate::utc;
+
+/// The time in the name of a renamed file, without its milliseconds.
+const TIME: &str = "%FT%H-%M-%S";
 
 pub struct RotatingFile {
     files: LogFiles,
@@ -138,16 +142,16 @@ impl LogFiles {
 
     fn old_name(&self, time: SystemTime) -> PathBuf {
         let (stem, extension) = self.parts();
-        let time = humantime::format_rfc3339_millis(time).to_string().replace(':', "-");
-        self.path.with_file_name(format!("{stem}{}{extension}", time.trim_end_matches('Z')))
+        let time = utc::format(&format!("{TIME}%.3f"), time.duration_since(UNIX_EPOCH).unwrap_or_default());
+        self.path.with_file_name(format!("{stem}{time}{extension}"))
     }
 
     /// When a file was renamed. `None` if it is not a renamed file of this log.
     fn time_of(&self, path: &Path) -> Option<SystemTime> {
         let (stem, extension) = self.parts();
         let name = path.file_name()?.to_str()?;
-        let (day, time) = name.strip_prefix(&stem)?.strip_suffix(&extension)?.split_once('T')?;
-        humantime::parse_rfc3339(&format!("{day}T{}Z", time.replace('-', ":"))).ok()
+        let time = name.strip_prefix(&stem)?.strip_suffix(&extension)?;
+        Some(UNIX_EPOCH + utc::parse(TIME, time)?)
     }
 }
 

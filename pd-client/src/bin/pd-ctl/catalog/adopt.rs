@@ -24,7 +24,7 @@ pub fn command() -> Command {
     .flag(Flag::switch(
         "allow",
         None,
-        "after the check, let this PD start on the data directories of that tikv/pd",
+        "after the check, let pd-rs start on the data directories of that tikv/pd",
     ))
     .flag(Flag::switch("abandon", None, "give the cluster back to tikv/pd, at any step; takes the URL of any member"))
     .flag(Flag::switch(

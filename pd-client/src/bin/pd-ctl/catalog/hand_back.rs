@@ -467,7 +467,7 @@ async fn without_records(http: &Http, urls: &[String], file: &Path) -> Option<Re
             "tikv/pd waits for the records, but this group does not respond, and {} does not exist\n",
             file.display()
         ))
-        .advise("pass the file of the first run with --file, or start one member as this PD again and name it in -u"))),
+        .advise("pass the file of the first run with --file, or start one member with pd-rs again and name it in -u"))),
         Recipient::Serving { returned: None } | Recipient::Empty | Recipient::NeedsRestart | Recipient::Taken => None,
     }
 }

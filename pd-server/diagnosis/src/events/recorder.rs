@@ -1,0 +1,243 @@
+//! Records events while this member leads. Each write also stores how far the recorder has come, so the next leader continues
+//! there, and no event is lost or repeated.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Event, EventKind, Severity};
+use bytes::Bytes;
+use input::number_text::{count, duration, grouped};
+use pd_cluster::LeaderSession;
+use pd_cluster::leader_changes::Leaders;
+use pd_kv::state::{Compare, KeyRange, Kv, KvError, Op, PageLimit, Revision, Txn};
+use pd_kv::wall_clock::now_ms;
+use pd_member::availability::seconds;
+use raft_core::BootTime;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+use super::checks::OpenChecks;
+use super::{KEPT_MS, key, pauses, records};
+use crate::health::{HealthMonitor, Pauses};
+
+/// The name of the record with the [`Position`].
+const POSITION: &str = "event_position";
+/// There is at most one write in this time.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Health checks and operators are read in one of this many rounds.
+const ROUNDS_PER_LOOK: u64 = 5;
+/// The position is written after this many rounds even without events, so that the next leader has little history to read.
+const ROUNDS_PER_POSITION: u64 = 600;
+const BYTES_MAX: u64 = 64 << 20;
+/// One write deletes at most this much.
+const DELETED_MAX: PageLimit = PageLimit { keys: 256, bytes: 2 << 20 };
+const MINUTE_MS: u64 = 60_000;
+
+/// What the stored events already cover.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Position {
+    /// The term and the name of the last leader.
+    term: u64,
+    leader: String,
+    /// Changes of records up to this revision.
+    revision: u64,
+    /// The time of the newest events. A leader whose clock is behind continues after it.
+    at_ms: u64,
+    /// Size of all stored events.
+    bytes: u64,
+    checks: OpenChecks,
+    /// The start of the minute of `operators`.
+    minute_ms: u64,
+    /// Operators that have finished and those that have ended early, by cause.
+    operators: BTreeMap<String, [u64; 2]>,
+    pauses: Pauses,
+}
+
+struct Recorder {
+    session: Arc<LeaderSession>,
+    monitor: Arc<HealthMonitor>,
+    leaders: Arc<Leaders>,
+    began: Instant,
+    /// Counts on after a failed write, so that the health is still looked at.
+    round: u64,
+    /// The texts of the events that are logged, but not stored yet.
+    unwritten: Vec<String>,
+    /// The stored events cover the pauses that began before then.
+    paused_until: BootTime,
+}
+
+pub(crate) async fn record(session: Arc<LeaderSession>, monitor: Arc<HealthMonitor>, leaders: Arc<Leaders>) {
+    let mut recorder = Recorder {
+        session,
+        monitor,
+        leaders,
+        began: Instant::now(),
+        round: 0,
+        unwritten: Vec::new(),
+        paused_until: BootTime::now(),
+    };
+    loop {
+        // A write that has failed may still be applied, so the position is read again.
+        let Err(error) = recorder.run().await;
+        debug!(%error, "events were not recorded; trying again");
+        sleep(INTERVAL).await;
+    }
+}
+
+impl Recorder {
+    async fn run(&mut self) -> Result<Infallible, KvError> {
+        let (kv, key) = (self.session.kv().clone(), self.session.keys.health(POSITION));
+        let mut stored = kv.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);
+        let known = stored.as_ref().and_then(|value| serde_json::from_slice(value).ok());
+        let mut position =
+            known.unwrap_or_else(|| Position { revision: kv.revision().0, ..Position::default() });
+        loop {
+            let mut events: Vec<Event> = self.new_leader(&mut position).await.into_iter().collect();
+            // A leader can be lost again soon, so its own event waits only for its cause.
+            if events.is_empty() {
+                let (changes, revision) = records::since(&self.session, Revision(position.revision)).await?;
+                (events, position.revision) = (changes, revision.0);
+            }
+            let (pause, paused_until) =
+                pauses::since(&self.monitor.pd, self.paused_until, &mut position.pauses).await.unzip();
+            events.extend(pause);
+            self.monitor.pauses.lock().clone_from(&position.pauses);
+            self.round += 1;
+            let mut has_changed = self.round.is_multiple_of(ROUNDS_PER_POSITION);
+            if self.round.is_multiple_of(ROUNDS_PER_LOOK) {
+                let health = self.monitor.recent_health().await;
+                events.extend(position.checks.compare(&health, self.began.elapsed()));
+                events.extend(position.operators_of_last_minute(health.as_of_ms));
+                has_changed |= self.count_operators(&mut position);
+            }
+            if has_changed || !events.is_empty() {
+                // The log comes first, because the write may fail or wait for a full disk.
+                events.iter().filter(|event| !self.unwritten.contains(&event.text)).for_each(log);
+                self.unwritten = events.iter().map(|event| event.text.clone()).collect();
+                stored = Some(self.write(&mut position, stored, events).await?);
+                self.unwritten.clear();
+                self.paused_until = paused_until.unwrap_or(self.paused_until);
+            }
+            if let Ok(cluster) = self.session.cluster()
+                && let Err(error) = cluster.drop_expired_holds(&self.session).await
+            {
+                debug!(%error, "expired holds were not removed; trying again");
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn new_leader(&self, position: &mut Position) -> Option<Event> {
+        let (term, name) = (self.session.term.0, self.session.members().own().name.clone());
+        if (term, &name) == (position.term, &position.leader) {
+            return None;
+        }
+        let mut text = match position.leader.as_str() {
+            "" => format!("{name} leads in term {term}"),
+            before if before == name => format!("{name} leads again, in term {term}"),
+            before => format!("{name} leads instead of {before}, in term {term}"),
+        };
+        let cause = match position.leader.is_empty() {
+            true => None,
+            false => self.monitor.pd.membership.cause_of_election(self.session.term).await,
+        };
+        let deposed_at_ms = cause.as_ref().and_then(|cause| cause.deposed_at_ms).unwrap_or(u64::MAX);
+        let change = self.leaders.changes().into_iter().find(|change| change.term == term);
+        let gap =
+            change.and_then(|it| Some((it.at_ms, it.gap_ms?.max(it.at_ms.saturating_sub(deposed_at_ms)))));
+        let length = gap.map(|(_, gap_ms)| if gap_ms < 1_000 { duration(gap_ms) } else { seconds(gap_ms) });
+        text.extend(length.map(|length| format!(", after {length} without a leader")));
+        let since_ms = gap.map(|(at_ms, gap_ms)| at_ms.saturating_sub(gap_ms));
+        if let Some(cause) = cause {
+            text = format!("{text}, because {}", cause.text);
+            if cause.is_failure() {
+                position.pauses.add(
+                    since_ms.unwrap_or_else(now_ms),
+                    gap.map_or(0, |(_, gap_ms)| gap_ms),
+                    &cause.text,
+                );
+            }
+        }
+        (position.term, position.leader) = (term, name);
+        Some(Event { kind: EventKind::Leader, text, since_ms, ..Event::default() })
+    }
+
+    /// Returns true if any operator has ended since the last call.
+    fn count_operators(&self, position: &mut Position) -> bool {
+        let Ok(cluster) = self.session.cluster() else { return false };
+        let ended = cluster.take_ended_operators();
+        for (cause, [finished, failed]) in &ended {
+            let sums = position.operators.entry(cause.to_string()).or_default();
+            *sums = [sums[0] + finished, sums[1] + failed];
+        }
+        !ended.is_empty()
+    }
+
+    /// Stores the events with the position, deletes old ones, and returns the new value of the position.
+    async fn write(
+        &self,
+        position: &mut Position,
+        stored: Option<Bytes>,
+        mut events: Vec<Event>,
+    ) -> Result<Bytes, KvError> {
+        let (keys, mut ops) = (&self.session.keys, Vec::new());
+        let all = KeyRange::between(key(keys, 0), key(keys, u64::MAX));
+        let expired = key(keys, self.session.now_ms().saturating_sub(KEPT_MS));
+        if !events.is_empty() {
+            position.at_ms = self.session.now_ms().max(position.at_ms + 1);
+            events.iter_mut().for_each(|event| event.at_ms = position.at_ms);
+            let (key, value) = (key(keys, position.at_ms), json(&events));
+            position.bytes += (key.len() + value.len()) as u64;
+            ops.push(Op::put(key, value));
+        }
+        let oldest =
+            self.session.kv().off_thread(move |kv: &Kv| kv.first(&all, DELETED_MAX, kv.revision())).await?;
+        for old in oldest {
+            if old.key < expired || position.bytes > BYTES_MAX {
+                position.bytes = position.bytes.saturating_sub((old.key.len() + old.value.len()) as u64);
+                ops.push(Op::delete(old.key));
+            }
+        }
+        let (key, value) = (keys.health(POSITION), json(position));
+        ops.push(Op::put(key.clone(), value.clone()));
+        if !self.session.writer.long_txn(Txn::of(ops).when(Compare::unchanged(key, stored))).await?.succeeded
+        {
+            return Err(KvError::Storage("an earlier write of events was applied late".to_owned()));
+        }
+        Ok(value)
+    }
+}
+
+impl Position {
+    fn operators_of_last_minute(&mut self, now_ms: u64) -> Vec<Event> {
+        let since_ms = std::mem::replace(&mut self.minute_ms, now_ms / MINUTE_MS * MINUTE_MS);
+        if since_ms == self.minute_ms {
+            return Vec::new();
+        }
+        let event = |(cause, [finished, failed]): (String, [u64; 2])| {
+            let mut text = format!("{cause}: {} finished", count(finished, "operator"));
+            text.extend((failed > 0).then(|| format!(", and {} ended early", grouped(failed))));
+            Event { kind: EventKind::Operators, text, since_ms: Some(since_ms), ..Event::default() }
+        };
+        std::mem::take(&mut self.operators).into_iter().map(event).collect()
+    }
+}
+
+fn json(value: &impl Serialize) -> Bytes {
+    serde_json::to_vec(value).expect("plain fields are JSON").into()
+}
+
+fn log(event: &Event) {
+    let (kind, code, text) = (event.kind.word(), event.code.map(api::Code::word), event.text.as_str());
+    if event.kind == EventKind::Pause
+        || event.kind == EventKind::Began && event.severity < Some(Severity::Attention)
+    {
+        warn!(kind, code, text, "event");
+    } else {
+        info!(kind, code, text, "event");
+    }
+}

@@ -1,0 +1,142 @@
+//! Collects the state of this member, and its view of the other members.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures::future::join_all;
+use pd_kv::PD_GROUP;
+use pd_kv::keys::Keys;
+use pd_kv::state::Phase;
+use pd_kv::wall_clock::now_ms;
+use pd_member::{MemberId, MemberState, answers};
+use pd_records::gc;
+use tls::Tls;
+
+use super::maintenance::HoldsInForce;
+use super::parts::{Installation, MemberPart};
+use super::security::MemberSecurity;
+use super::{HealthMonitor, WAIT_MAX};
+
+/// The first client URL without its scheme.
+fn address(client_urls: &[String]) -> String {
+    client_urls.first().map_or("", |url| tls::without_scheme(url)).to_owned()
+}
+
+/// Collects the current state.
+pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
+    let pd = &monitor.pd;
+    let state = pd.leadership.state();
+    let has_leader = pd.leadership.has_leader();
+    let serves = pd.leadership.check().is_ok();
+    let cluster_id = Some(pd.cluster_id()).filter(|id| *id != 0);
+    let own = pd.members.own();
+    let mut others = pd.members.states();
+    let is_learner = others.iter().any(|it| it.member.id == own.id && !it.votes());
+    others.retain(|other| other.member.id != own.id);
+    let mut stalled = pd.raft.stalled_members(PD_GROUP);
+    stalled.extend(pd.raft.is_stalled().then_some(own.id.0));
+    let stalled =
+        stalled.into_iter().filter_map(|id| pd.members.get(MemberId(id))).map(|it| it.name).collect();
+    let asked = async {
+        if !has_leader {
+            ask_whether_they_run(&pd.config.tls, &mut others).await;
+        }
+    };
+    let gc_need = async {
+        match cluster_id.filter(|_| serves) {
+            Some(id) => monitor.gc_needs.oldest(&pd.kv, id, now_ms()).await,
+            None => None,
+        }
+    };
+    let standing_safe_point = async {
+        let keys = Keys::new(cluster_id.filter(|_| serves)?);
+        pd.kv.read_for_display(WAIT_MAX, move |kv| gc::standing_safe_point(kv, &keys)).await.ok()?
+    };
+    let (bootstrapped, (), gc_need, standing_safe_point, switch) = tokio::join!(
+        bootstrapped(monitor, cluster_id),
+        asked,
+        gc_need,
+        standing_safe_point,
+        pd.migration.progress()
+    );
+    let ahead_ms = pd.clock.unguarded_ms().saturating_sub(pd.clock.now_ms());
+    let counters = pd.tso.counters();
+    let newest_ms = counters.physical_ms.load(Relaxed).max(counters.first_ms.load(Relaxed));
+    let directory = pd.members.directory();
+    let identities =
+        directory.handshakes().into_values().map(|met| met.identity).chain([directory.identity()]);
+    let parts = identities.map(|it| {
+        let security =
+            MemberSecurity::new(it.allows_plain_text, &it.tls_problem).with_open_access(it.open_access);
+        let installation = Installation {
+            file_mistakes: it.file_mistakes,
+            stray_tikv_pd: it.stray_tikv_pd,
+            backup_problem: it.backup_problem,
+        };
+        ((it.name.clone(), security), (it.name, installation))
+    });
+    let (security, installations) = parts.unzip();
+    // Reads the clock only once, so that the reported time at which the clock catches up with the timestamps is exact.
+    let as_of_ms = now_ms();
+    MemberPart {
+        as_of_ms,
+        name: own.name.clone(),
+        address: address(&own.client_urls),
+        version: own.program_version.clone(),
+        leader: state.leader.filter(|_| has_leader || state.leading).map(|leader| leader.name),
+        leading: state.leading,
+        serves,
+        is_learner,
+        term: state.term.0,
+        no_leader_since_ms: monitor.no_leader_since_ms(),
+        cluster_id,
+        bootstrapped,
+        expected_cluster_id: monitor.sessions.expected_cluster_id(),
+        others,
+        security,
+        installations,
+        uses_tls: pd.config.tls.is_on(),
+        planner_stuck_ms: None,
+        disk: pd.members.directory().space().full(),
+        stalled,
+        wrong_url: pd.members.wrong_url(own.id),
+        cut_off: serves.then(|| pd.membership.cut_off()).flatten(),
+        dns_outage_ms: pd.members.dns_outage().and_then(|outage| outage.as_millis().try_into().ok()),
+        pauses: monitor.pauses.lock().clone(),
+        clock_ahead_ms: u64::try_from(ahead_ms).unwrap_or(0),
+        timestamps_ahead_ms: newest_ms.saturating_sub(as_of_ms),
+        unapplied: pd.replicated_config.now().unapplied(),
+        gc_need,
+        standing_safe_point,
+        holds: HoldsInForce::default(),
+        mutes: Vec::new(),
+        shadow: pd.shadow.as_ref().map(|shadow| shadow.state()),
+        handed_back: match pd.kv.phase() {
+            Phase::HandedBack(record) => Some(record),
+            Phase::Serving | Phase::OldEtcdServes => None,
+        },
+        switch,
+    }
+}
+
+/// Asks the other members whether they run, because there is no leader that knows. This shows which members need
+/// attention, and which ones only wait for them.
+async fn ask_whether_they_run(tls: &Tls, others: &mut [MemberState]) {
+    let ask = async |other: &mut MemberState| {
+        other.healthy = Some(answers(tls, &other.member.client_urls, WAIT_MAX).await);
+    };
+    join_all(others.iter_mut().map(ask)).await;
+}
+
+/// True if the cluster is bootstrapped. `None` if the disk does not respond in time.
+async fn bootstrapped(monitor: &HealthMonitor, cluster_id: Option<u64>) -> Option<bool> {
+    // Without a cluster ID there is no cluster.
+    let Some(id) = cluster_id else { return Some(false) };
+    // A cluster stays bootstrapped.
+    if monitor.bootstrapped.load(Relaxed) {
+        return Some(true);
+    }
+    let found = monitor.pd.kv.read_for_display(WAIT_MAX, move |kv| kv.get(&Keys::new(id).cluster())).await;
+    let found = found.ok()?.is_some();
+    monitor.bootstrapped.fetch_or(found, Relaxed);
+    Some(found)
+}

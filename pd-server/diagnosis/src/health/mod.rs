@@ -1,0 +1,471 @@
+//! The health status of the cluster. The web page, `pd-ctl`, metrics and alerts share this one value.
+//!
+//! `status::health_status` is pure. This file collects its input: a survey of the planner's model, and what this
+//! member knows about itself and the others.
+
+mod availability;
+mod causes;
+mod constructors;
+mod dr_auto_sync;
+pub mod failed_tombstones;
+mod filling_stores;
+mod findings;
+pub mod forecast;
+mod garbage;
+mod headlines;
+mod installation;
+mod loss;
+mod maintenance;
+mod member;
+pub mod mutes;
+mod parts;
+mod pauses;
+mod reason;
+mod resolved_ts;
+mod rule_list;
+mod schedule_denied;
+mod security;
+mod status;
+mod switch;
+mod unreached_stores;
+pub mod why;
+mod work;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::{Duration, Instant};
+
+use api::{Check, Code, Health, Mute, Severity, Subject};
+use failed_tombstones::FailedTombstone;
+use input::key_text::Table;
+use parking_lot::Mutex;
+use parts::{ClusterPart, MemberPart};
+pub(crate) use pauses::Pauses;
+use pd_cluster::{Cluster, LeaderSession, LeaderSessions};
+use pd_kv::keys::Keys;
+use pd_kv::term::Term;
+use pd_kv::wall_clock::now_ms;
+use pd_member::pd::Pd;
+use scheduler::{KeyMap, MapRequest, Planner, RegionId, Survey};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+use work::{Repairs, WorkFacts};
+
+use crate::tables::TableNames;
+
+/// Longest age of a survey that several callers share.
+const FRESH: Duration = Duration::from_secs(1);
+/// Interval of surveys while nobody asks. They make the "since" of a finding correct.
+const PAUSE: Duration = Duration::from_secs(5);
+/// After a survey, the pause is this many times as long as the survey took. So surveys use at most 1/20 of a core.
+const REST: u32 = 20;
+/// Longest such pause, because older results are of no use.
+const REST_MAX: Duration = Duration::from_secs(10);
+/// Longest wait for a new survey. After that, the last one is used.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+/// A planner that does not respond for this time is reported. A storm of heartbeats ends sooner.
+const STUCK_AFTER: Duration = Duration::from_secs(3);
+/// How often this member checks whether there is a leader.
+const LOOK: Duration = Duration::from_millis(250);
+/// Most key maps in memory. Each is kept for [`FRESH`], and a web page asks for one or two.
+const MAPS_MAX: usize = 8;
+
+/// Computes the health status, and keeps data between two computations. No caller waits for the planner longer than
+/// `WAIT_MAX`. One task at a time asks the planner, and all callers read its last result.
+pub struct HealthMonitor {
+    pub(crate) pd: Arc<Pd>,
+    sessions: LeaderSessions,
+    tables: TableNames,
+    /// When the group lost its leader, in ms since 1970. 0 while there is one.
+    no_leader_since_ms: AtomicU64,
+    /// True once this member has seen that the cluster is bootstrapped.
+    bootstrapped: AtomicBool,
+    surveyed: Mutex<Option<Surveyed>>,
+    /// When the pending question to the planner was sent. `None` if no question is pending.
+    asked: Mutex<Option<Instant>>,
+    /// The task that makes the next survey holds this lock.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// The mutes that were read last.
+    mutes: Mutex<Vec<Mute>>,
+    gc_needs: garbage::GcNeeds,
+    /// The recorder of events keeps them up to date while this member leads.
+    pub(crate) pauses: Mutex<Pauses>,
+}
+
+/// The survey of one leader term.
+struct Surveyed {
+    term: Term,
+    survey: Arc<Mutex<Survey>>,
+    part: ClusterPart,
+    repairs: Repairs,
+    made: Instant,
+    took: Duration,
+    maps: Vec<(MapRequest, Arc<KeyMap>)>,
+}
+
+/// Marks that a question to the planner waits for its answer. The mark is removed on drop, however the task ends.
+struct PendingAnswer<'a>(&'a Mutex<Option<Instant>>);
+
+impl<'a> PendingAnswer<'a> {
+    fn since_now(asked: &'a Mutex<Option<Instant>>) -> Self {
+        *asked.lock() = Some(Instant::now());
+        PendingAnswer(asked)
+    }
+}
+
+impl Drop for PendingAnswer<'_> {
+    fn drop(&mut self) {
+        *self.0.lock() = None;
+    }
+}
+
+/// A key map with its time and completeness.
+#[derive(Clone, Debug)]
+pub struct KeyMapAnswer {
+    pub map: Arc<KeyMap>,
+    /// Time of the survey, in ms since 1970.
+    pub as_of_ms: u64,
+    /// Share of the Regions that sent heartbeats, from 0 to 1000.
+    pub heard_permille: u16,
+}
+
+/// One number for each code, for the metric `pd_health_check{code,severity}`. It is 0 if there is no problem. A problem
+/// counts at least 1, because some checks describe a state of the whole cluster and have the count 0.
+pub fn counts(health: &Health) -> impl Iterator<Item = (Code, Severity, u64)> + '_ {
+    Code::ALL.iter().map(|code| {
+        let checks = health.checks.iter().filter(|check| check.code == *code);
+        (*code, code.severity(), checks.map(|check| check.count.max(1)).sum())
+    })
+}
+
+impl HealthMonitor {
+    pub fn new(pd: Arc<Pd>, sessions: LeaderSessions, tables: TableNames) -> Self {
+        Self {
+            tables,
+            pd,
+            sessions,
+            no_leader_since_ms: AtomicU64::default(),
+            bootstrapped: AtomicBool::default(),
+            surveyed: Mutex::default(),
+            asked: Mutex::default(),
+            turn: Arc::default(),
+            mutes: Mutex::default(),
+            gc_needs: garbage::GcNeeds::default(),
+            pauses: Mutex::default(),
+        }
+    }
+
+    /// Computes the health status. The leader includes all that it knows about Regions and stores. Other members report
+    /// only their own view. This takes less than a second, even if the planner or the disk hangs.
+    pub async fn health(self: &Arc<Self>) -> Health {
+        self.health_within(FRESH).await
+    }
+
+    /// Like [`Self::health`], but it causes no survey beyond the regular ones.
+    pub(crate) async fn recent_health(self: &Arc<Self>) -> Health {
+        self.health_within(PAUSE).await
+    }
+
+    async fn health_within(self: &Arc<Self>, age: Duration) -> Health {
+        let cluster = async {
+            match timeout(WAIT_MAX, self.leading()).await.ok().flatten() {
+                Some(session) => (self.cluster(&session, age).await, self.stuck_ms(), session.cluster().ok()),
+                None => (None, None, None),
+            }
+        };
+        let ((part, planner_stuck_ms, cluster), member, mutes) =
+            tokio::join!(cluster, member::collect(self), self.mutes());
+        let holds = maintenance::HoldsInForce {
+            all: cluster.as_ref().map(|cluster| cluster.holds_in_force()).unwrap_or_default(),
+            now_ms: self.pd.clock.record_ms(),
+        };
+        let mut health =
+            status::health_status(part.as_ref(), &MemberPart { planner_stuck_ms, holds, mutes, ..member });
+        if let Some(cluster) = cluster {
+            self.name_tables(&cluster, &mut health.checks).await;
+        }
+        health
+    }
+
+    async fn name_tables(&self, cluster: &Cluster, checks: &mut [Check]) {
+        let tables_of = |check: &Check| {
+            let table = |subject: &Subject| match subject {
+                Subject::Region(id) => Table::of(&cluster.regions().get_by_id(RegionId(*id))?.meta.start_key),
+                _ => None,
+            };
+            let tables: BTreeSet<Table> = check.subjects.iter().filter_map(table).collect();
+            // The oldest tables are TiDB's own, which say least.
+            tables.into_iter().rev().take(Check::TABLES_MAX).map(Table::start_key).collect::<Vec<_>>()
+        };
+        let keys: Vec<_> = checks.iter().map(tables_of).collect();
+        let names = self.tables.of_keys(keys.concat()).await;
+        for (check, keys) in checks.iter_mut().zip(keys) {
+            check.tables = keys.iter().filter_map(|key| names.table(key)).collect();
+            check.all_regions = !keys.is_empty()
+                && check.code != Code::DrainBlocked
+                && check.count >= cluster.regions().len() as u64;
+        }
+    }
+
+    /// Runs `read` on the newest survey, on a thread that may block. `None` if this leader term has none yet.
+    async fn read_survey<T: Send + 'static>(
+        self: &Arc<Self>,
+        session: &Arc<LeaderSession>,
+        read: impl FnOnce(&Survey) -> T + Send + 'static,
+    ) -> Option<(T, ClusterPart)> {
+        self.wait_for_survey(session, FRESH).await;
+        let (survey, part) = {
+            let surveyed = self.surveyed.lock();
+            let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
+            (Arc::clone(&surveyed.survey), surveyed.part.clone())
+        };
+        let found = tokio::task::spawn_blocking(move || read(&survey.lock())).await;
+        Some((found.map_err(|error| warn!(%error, "cannot read the survey of the cluster")).ok()?, part))
+    }
+
+    /// The leader term, if this member may answer as the leader now. Does not wait for that.
+    async fn leading(&self) -> Option<Arc<LeaderSession>> {
+        self.pd.leadership.check().ok()?;
+        self.sessions.serve().await.ok()
+    }
+
+    /// Notes when the group loses or gets a leader, and repeats the survey while this member leads. Runs until `stop` is
+    /// cancelled.
+    pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
+        let mut changes = self.pd.leadership.subscribe();
+        let mut look = tokio::time::interval(LOOK);
+        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                _ = look.tick() => {}
+                changed = changes.changed() => if changed.is_err() { return },
+            }
+            let has_leader = self.pd.leadership.has_leader();
+            self.note_leader(has_leader, now_ms());
+            // Nothing here waits for the planner, so the loss of a leader is noted even while the planner hangs.
+            match self.sessions.current() {
+                Some(session) => drop(self.begin(&session, PAUSE)),
+                None => *self.surveyed.lock() = None,
+            }
+        }
+    }
+
+    /// When the group lost its leader, in ms since 1970. `None` while there is one.
+    pub fn no_leader_since_ms(&self) -> Option<u64> {
+        Some(self.no_leader_since_ms.load(Relaxed)).filter(|since| *since > 0)
+    }
+
+    fn note_leader(&self, has_leader: bool, now_ms: u64) {
+        if has_leader {
+            self.no_leader_since_ms.store(0, Relaxed);
+        } else if self.no_leader_since_ms.load(Relaxed) == 0 {
+            self.no_leader_since_ms.store(now_ms.max(1), Relaxed);
+        }
+    }
+
+    /// For how long a question to the planner has waited, if that is too long.
+    fn stuck_ms(&self) -> Option<u64> {
+        let waited =
+            self.asked.lock().map(|since| since.elapsed()).filter(|waited| *waited >= STUCK_AFTER)?;
+        u64::try_from(waited.as_millis()).ok()
+    }
+
+    /// The mutes that this member has applied. While its disk does not answer, the ones that were read last.
+    async fn mutes(&self) -> Vec<Mute> {
+        let cluster_id = self.pd.cluster_id();
+        if cluster_id == 0 {
+            return Vec::new();
+        }
+        let key = Keys::new(cluster_id).health_mutes();
+        if let Ok(found) = self.pd.kv.read_for_display(WAIT_MAX, move |kv| kv.get(&key)).await {
+            *self.mutes.lock() = found.map(|found| mutes::decode(&found.value)).unwrap_or_default();
+        }
+        self.mutes.lock().clone()
+    }
+
+    /// The leader's survey of the cluster, usually at most `age` old. `None` before bootstrap, before the first
+    /// survey of a term, or if the leader term ends meanwhile.
+    async fn cluster(self: &Arc<Self>, session: &Arc<LeaderSession>, age: Duration) -> Option<ClusterPart> {
+        self.wait_for_survey(session, age).await;
+        self.surveyed.lock().as_ref().filter(|s| s.term == session.term).map(|s| s.part.clone())
+    }
+
+    /// A map of a part of the key space, usually at most `FRESH` old. `None` if there is no cluster.
+    pub async fn key_map(
+        self: &Arc<Self>,
+        session: &Arc<LeaderSession>,
+        request: MapRequest,
+    ) -> Option<KeyMapAnswer> {
+        self.wait_for_survey(session, FRESH).await;
+        let (survey, made, mapped) = {
+            let surveyed = self.surveyed.lock();
+            let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
+            let known = surveyed.maps.iter().find(|(made_for, _)| *made_for == request);
+            let mapped = |map| KeyMapAnswer {
+                map,
+                as_of_ms: surveyed.part.wall_ms(surveyed.part.health.at),
+                heard_permille: surveyed.part.health.heard.regions_permille,
+            };
+            if let Some((_, map)) = known {
+                return Some(mapped(Arc::clone(map)));
+            }
+            (Arc::clone(&surveyed.survey), surveyed.made, mapped(Arc::default()))
+        };
+        let asked = request.clone();
+        let map = tokio::task::spawn_blocking(move || survey.lock().key_map(&asked)).await;
+        let map = Arc::new(map.map_err(|error| warn!(%error, "cannot compute the key map")).ok()?);
+        // Caches the map with the survey from which it was made.
+        if let Some(surveyed) = self.surveyed.lock().as_mut().filter(|s| s.made == made) {
+            if surveyed.maps.len() >= MAPS_MAX {
+                surveyed.maps.remove(0);
+            }
+            surveyed.maps.push((request, Arc::clone(&map)));
+        }
+        Some(KeyMapAnswer { map, ..mapped })
+    }
+
+    /// Waits up to [`WAIT_MAX`] for a recent survey.
+    async fn wait_for_survey(self: &Arc<Self>, session: &Arc<LeaderSession>, age: Duration) {
+        let made = match self.begin(session, age) {
+            Some(task) => timeout(WAIT_MAX, task).await.map(drop),
+            // Another task makes a survey, or none is needed.
+            None => timeout(WAIT_MAX, self.turn.lock()).await.map(drop),
+        };
+        // After a timeout, the last survey is used.
+        drop(made);
+    }
+
+    /// Starts a survey if the last one is older than `age` and the pause after it is over. Does nothing if another task
+    /// makes one.
+    fn begin(self: &Arc<Self>, session: &Arc<LeaderSession>, age: Duration) -> Option<JoinHandle<()>> {
+        let turn = Arc::clone(&self.turn).try_lock_owned().ok()?;
+        let is_fresh = self.surveyed.lock().as_ref().is_some_and(|s| {
+            s.term == session.term && s.made.elapsed() < age.max((s.took * REST).min(REST_MAX))
+        });
+        if is_fresh {
+            return None;
+        }
+        let (health_monitor, session) = (Arc::clone(self), Arc::clone(session));
+        Some(tokio::spawn(async move {
+            health_monitor.survey(&session).await;
+            drop(turn);
+        }))
+    }
+
+    /// Makes a new survey.
+    async fn survey(&self, session: &LeaderSession) {
+        let Ok(cluster) = session.cluster() else {
+            *self.surveyed.lock() = None;
+            return;
+        };
+        let owed = PendingAnswer::since_now(&self.asked);
+        let ask = async {
+            let question = |planner: &mut Planner, now| {
+                let part = ClusterPart {
+                    max_store_down_ms: planner.config().max_store_down_time_ms,
+                    lacks_stores: !planner.short_rules(now).is_empty(),
+                    ..ClusterPart::default()
+                };
+                (planner.survey_input(now), WorkFacts::ask(planner, now), part)
+            };
+            let (input, facts, part) = cluster.plan(question).await.ok()?;
+            let connected = input.stores.iter().filter(|it| it.status.health.sends_heartbeats());
+            let resolved = cluster.min_resolved(connected.map(|it| it.store.0).collect()).await.ok()?;
+            Some((input, facts, ClusterPart { resolved: resolved.by_store.into_iter().collect(), ..part }))
+        };
+        let input = tokio::select! {
+            input = ask => input,
+            // If the planner hangs until its leader term is over, it does not delay a later term.
+            () = session.ended() => return,
+        };
+        drop(owed);
+        let Some((input, facts, asked)) = input else { return };
+        let kept = self
+            .surveyed
+            .lock()
+            .as_ref()
+            .filter(|s| s.term == session.term)
+            .map(|s| (Arc::clone(&s.survey), s.repairs.clone()));
+        let new =
+            || (Arc::new(Mutex::new(Survey::new(cluster.regions().reported().clone()))), Repairs::default());
+        let (survey, mut repairs) = kept.unwrap_or_else(new);
+        let work = facts.work(&input, &mut repairs);
+        let (at, wall_ms_at) = (input.at, now_ms());
+        let worked = Arc::clone(&survey);
+        let looked = self.pd.limits.low_priority().spawn_blocking(move || {
+            let mut survey = worked.lock();
+            let began = Instant::now();
+            survey.refresh(input);
+            (survey.health(), began.elapsed())
+        });
+        match looked.await {
+            Ok((health, took)) => {
+                let without_tombstone =
+                    cluster.stores().table.values().filter_map(|r| FailedTombstone::of(r)).collect();
+                let unreached = cluster.reach().reported();
+                let labels = cluster.region_labels();
+                // Imports and restores deny scheduling for a limited time, which needs nobody's attention.
+                let expires = |id: &str| {
+                    labels
+                        .set
+                        .rule(id)
+                        .is_some_and(|rule| rule.labels.iter().all(|label| !label.ttl.is_empty()))
+                };
+                let denying = labels.compiled.limiting_rules().into_iter().filter(|rule| !expires(&rule.id));
+                let schedule_denied = denying.map(|rule| rule.id.clone()).collect();
+                let part = ClusterPart {
+                    health,
+                    at,
+                    wall_ms_at,
+                    without_tombstone,
+                    unreached,
+                    schedule_denied,
+                    dr_status: cluster.dr_status(),
+                    is_recovering: cluster.is_recovering(),
+                    filling: filling_stores::find(&cluster),
+                    // A shadow moves nothing itself.
+                    work: if self.pd.shadow.is_some() { Vec::new() } else { work },
+                    ..asked
+                };
+                let made = Instant::now();
+                *self.surveyed.lock() = Some(Surveyed {
+                    term: session.term,
+                    survey,
+                    part,
+                    repairs,
+                    made,
+                    took,
+                    maps: Vec::new(),
+                });
+            }
+            Err(error) => {
+                warn!(%error, "the survey of the cluster failed");
+                // The survey is incomplete, so the next one starts from the beginning.
+                *self.surveyed.lock() = None;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_that_is_there_counts_at_least_one() {
+        let mut health = status::health_status(None, &MemberPart::default());
+        let there: Vec<Code> = health.checks.iter().map(|check| check.code).collect();
+        assert!(!there.is_empty(), "nobody leads");
+        for check in &mut health.checks {
+            check.count = 0;
+        }
+        for (code, _, count) in counts(&health) {
+            assert_eq!(count, u64::from(there.contains(&code)), "{code:?}");
+        }
+    }
+}

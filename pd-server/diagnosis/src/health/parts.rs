@@ -1,0 +1,123 @@
+//! The input of the health status: what the leader knows about the cluster, and what this member knows about the members.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api::{HandedBack, ShadowState};
+use pd_cluster::{DrStatus, UnreachedStore};
+use pd_member::availability::CutOff;
+use pd_member::migration::Progress;
+use pd_member::{MemberState, WrongUrl};
+use pd_records::config::Unapplied;
+use scheduler::{ClusterHealth, Time};
+
+use super::failed_tombstones::FailedTombstone;
+use super::garbage::GcNeed;
+use super::maintenance::HoldsInForce;
+use super::pauses::Pauses;
+use super::security::MemberSecurity;
+
+/// The leader's data about the cluster, with the wall time for the planner's times.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterPart {
+    /// The findings of the survey.
+    pub health: ClusterHealth,
+    /// The planner's time at the survey.
+    pub at: Time,
+    /// The wall time at the survey, in ms since 1970.
+    pub wall_ms_at: u64,
+    /// Empty stores whose tombstone cannot be written.
+    pub without_tombstone: Vec<FailedTombstone>,
+    /// Stores that cannot be reached at their addresses.
+    pub unreached: Vec<UnreachedStore>,
+    /// The IDs of label rules that keep Regions where they are.
+    pub schedule_denied: Vec<String>,
+    /// The state of DR Auto-Sync, if it is on.
+    pub dr_status: Option<Arc<DrStatus>>,
+    /// Whether an unsafe recovery runs. It halts scheduling.
+    pub is_recovering: bool,
+    /// Stores whose disks will soon be full, with the seconds left.
+    pub filling: Vec<(u64, u64)>,
+    /// The resolved timestamps of the connected stores.
+    pub resolved: Vec<(u64, u64)>,
+    pub work: Vec<api::Work>,
+    pub max_store_down_ms: u64,
+    /// Whether too few connected stores match some placement rule.
+    pub lacks_stores: bool,
+}
+
+impl ClusterPart {
+    /// Converts a time of the planner to ms since 1970.
+    pub fn wall_ms(&self, time: Time) -> u64 {
+        let (ahead, behind) = (time.ms_since(self.at), self.at.ms_since(time));
+        self.wall_ms_at.saturating_add(ahead).saturating_sub(behind)
+    }
+}
+
+/// The state of this member, and its view of the other members.
+#[derive(Clone, Debug, Default)]
+pub struct MemberPart {
+    pub as_of_ms: u64,
+    pub name: String,
+    /// Address for clients and stores, `host:port`.
+    pub address: String,
+    /// Version and build of the program.
+    pub version: String,
+    /// True if the members need certificates.
+    pub uses_tls: bool,
+    pub leader: Option<String>,
+    /// True if this member is the Raft leader.
+    pub leading: bool,
+    /// True if this member leads and may answer, because it has a lease and a bound of timestamps.
+    pub serves: bool,
+    pub is_learner: bool,
+    pub term: u64,
+    /// When the group lost its leader, in ms since 1970.
+    pub no_leader_since_ms: Option<u64>,
+    /// `None` before the group has chosen its cluster ID.
+    pub cluster_id: Option<u64>,
+    /// `None` if the disk does not respond in time.
+    pub bootstrapped: Option<bool>,
+    /// The ID of another cluster whose stores or clients have called this member while it was empty.
+    pub expected_cluster_id: Option<u64>,
+    pub others: Vec<MemberState>,
+    /// How the members protect their connections, by name.
+    pub security: BTreeMap<String, MemberSecurity>,
+    pub installations: BTreeMap<String, Installation>,
+    /// For how long the planner of this leader has not responded, if that is too long.
+    pub planner_stuck_ms: Option<u64>,
+    /// Set if the disk is full.
+    pub disk: Option<disk::Full>,
+    /// Names of the members whose log or state machine is stalled. A follower knows this only of itself.
+    pub stalled: Vec<String>,
+    /// How far this member's clock is held back, in ms.
+    pub clock_ahead_ms: u64,
+    /// How far the next timestamp is ahead of the clock, in ms.
+    pub timestamps_ahead_ms: u64,
+    /// Settings of the group that have no effect.
+    pub unapplied: Vec<Unapplied>,
+    /// The barrier or transaction that needs the oldest snapshots. Only the leader looks for it.
+    pub gc_need: Option<GcNeed>,
+    /// The GC safe point, unless it has advanced lately. Only the leader reads it.
+    pub standing_safe_point: Option<u64>,
+    pub holds: HoldsInForce,
+    pub mutes: Vec<api::Mute>,
+    /// Set if this member leads and announces a URL that does not work.
+    pub wrong_url: Option<WrongUrl>,
+    /// Set if this member leads and most clients reach only a follower.
+    pub cut_off: Option<CutOff>,
+    pub dns_outage_ms: Option<u64>,
+    pub pauses: Pauses,
+    pub shadow: Option<ShadowState>,
+    /// Set once this group has stopped for good.
+    pub handed_back: Option<Arc<HandedBack>>,
+    pub switch: Progress,
+}
+
+/// What a member says about its host. An empty text means that there is no such problem.
+#[derive(Clone, Debug, Default)]
+pub struct Installation {
+    pub file_mistakes: String,
+    pub stray_tikv_pd: String,
+    pub backup_problem: String,
+}

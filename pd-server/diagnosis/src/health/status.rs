@@ -1,0 +1,484 @@
+//! Computes the health status. This is a pure function of what the leader knows about the cluster, and what this member
+//! knows about the members.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::{Duration, UNIX_EPOCH};
+
+use api::{Check, Code, Health, ReportProgress, Severity, ShadowState, Subject};
+use input::number_text::{bytes, count, duration};
+use pd_member::{MemberState, WrongUrl};
+use scheduler::{ClusterHealth, FindingKind, Survives};
+
+use super::constructors::{bare, is_plain, of_members, single};
+use super::parts::{ClusterPart, MemberPart};
+use super::{
+    availability, dr_auto_sync, failed_tombstones, filling_stores, findings, garbage, headlines,
+    installation, maintenance, mutes, resolved_ts, schedule_denied, security, switch, unreached_stores,
+};
+
+#[cfg(test)]
+mod next_tests;
+#[cfg(test)]
+mod tests;
+
+/// The end of the year 9999, the last time that can be formatted.
+const LAST_MOMENT: Duration = Duration::from_secs(253_402_300_799);
+/// A member that lacks this many entries of the log is reported. A busy group writes fewer in a second.
+const LAG_ENTRIES_MAX: u64 = 1_000;
+/// A connected member that accepts no entries for this time is reported. It is as long as hundreds of heartbeats.
+const STUCK_MS_MAX: u64 = 10_000;
+/// Most voters that a sentence names with their URLs.
+const VOTERS_NAMED_MAX: usize = 6;
+/// Timestamps that are this far ahead of the clock are reported. A new leader starts up to 3 s ahead.
+const TIMESTAMPS_AHEAD_MS_MIN: u64 = 10_000;
+/// Most settings that a sentence names with their values. Also the most commands that undo them.
+const SETTINGS_NAMED_MAX: usize = 5;
+/// Smaller differences between clocks are normal.
+const CLOCK_MS_MIN: u64 = 1;
+/// A leader without timestamps for this time is not just new, and a restart is suggested.
+const NO_TIMESTAMPS_MS_MAX: u64 = 30_000;
+
+/// A shadow that cannot read tikv/pd is reported once its data has this age. A change of tikv/pd's leader takes less.
+const SHADOW_AGE_MS_MAX: u64 = 30_000;
+
+/// Computes the health status. `cluster` is set on a leader that may answer, once the cluster is bootstrapped.
+pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Health {
+    let mut found = lead(member);
+    found.extend(begun(member));
+    found.extend(stuck(cluster, member));
+    if let Some(cut_off) = availability::cut_off(member) {
+        // The stores only look as if they were down.
+        found.push(cut_off);
+    } else if let Some(cluster) = cluster {
+        found.extend(learning(cluster));
+        // A shadow copies the exact time of each heartbeat, even of those before its start.
+        let exact = |check: Check| Check {
+            since_latest_ms: check.since_latest_ms.filter(|_| member.shadow.is_none()),
+            ..check
+        };
+        found.extend(findings::checks(cluster).map(exact));
+        found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
+        found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
+        found.extend(filling_stores::check(&cluster.filling));
+        found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));
+        maintenance::apply(&mut found, &member.holds, member.as_of_ms);
+        found.extend(schedule_denied::check(&cluster.schedule_denied));
+        found.extend(cluster.dr_status.as_deref().and_then(dr_auto_sync::check));
+    } else if member.serves && member.bootstrapped != Some(false) {
+        let summary = "the leader has no data about regions and stores yet".to_owned();
+        found.push(single(Code::Learning, summary, "pd-ctl health"));
+    }
+    if member.serves {
+        found.extend(others(member));
+        found.extend(timestamps(member));
+        found.extend(availability::paused(member));
+        found.extend(settings(member));
+        found.extend(garbage::checks(member.gc_need.as_ref(), member.standing_safe_point, member.as_of_ms));
+    } else if found.is_empty() {
+        let leader = member.leader.as_deref().unwrap_or("the leader");
+        let summary = format!("this is only {}'s view, because it could not reach {leader}", member.name);
+        // This command works without a leader.
+        found.push(single(Code::OneMembersView, summary, "pd-ctl health"));
+    }
+    found.extend(stalled(member));
+    found.extend(full_disks(member));
+    found.extend(wrong_urls(member));
+    found.extend(availability::dns(member));
+    found.extend(security::checks(&member.security));
+    found.extend(installation::checks(member));
+    found.extend(clock(member));
+    found.extend(outdated_shadow(member));
+    found.extend(switch::check(member));
+    // A restart would not help a leader that waits for the old etcd.
+    if found.iter().any(|check| check.code == Code::SwitchBlocked) {
+        found.retain(|check| check.code != Code::NoTimestamps);
+    }
+    if let Some(stopped) = switch::stopped(member.handed_back.as_deref(), &member.switch) {
+        found = vec![stopped];
+    }
+    found.sort_by_key(|check| (check.severity, member.holds.is_planned(check), check.code));
+    let health = Health {
+        verdict: Severity::Ok,
+        as_of_ms: member.as_of_ms,
+        member: member.name.clone(),
+        leader: member.leader.clone(),
+        by_leader: member.serves,
+        term: member.term,
+        no_leader_since_ms: member.no_leader_since_ms.filter(|_| member.leader.is_none() || !member.serves),
+        cluster_id: member.cluster_id.map(|id| id.to_string()),
+        bootstrapped: member.bootstrapped,
+        heard: cluster.map(|part| ReportProgress {
+            regions_permille: part.health.heard.regions_permille,
+            stores: part.health.heard.stores,
+            stores_expected: part.health.heard.stores_expected,
+        }),
+        survives: cluster.and_then(survives).filter(|_| member.holds.all.is_empty()),
+        work: cluster.map(|part| part.work.clone()).unwrap_or_default(),
+        holds: member.holds.all.clone(),
+        checks: found,
+        muted: Vec::new(),
+        shadow: member.shadow.clone(),
+    };
+    let mut health = mutes::apply(health, &member.mutes);
+    headlines::fill(&mut health.checks);
+    health
+}
+
+/// The survey assumes that all replicas work, so its result only holds while no Region or store has a problem.
+fn survives(cluster: &ClusterPart) -> Option<String> {
+    let ClusterHealth { learning, findings, survives, .. } = &cluster.health;
+    let has_failed = |it: &scheduler::Finding| it.kind < FindingKind::DrainBlocked;
+    (!learning && !findings.iter().any(has_failed)).then(|| match survives {
+        Survives::Domain(label) => format!("the loss of any one {label}"),
+        Survives::Store => "the loss of any one store".to_owned(),
+        Survives::Nothing => "not even the loss of one store".to_owned(),
+    })
+}
+
+fn outdated_shadow(member: &MemberPart) -> Option<Check> {
+    let ShadowState { of, read_ms, error } = member.shadow.as_ref()?;
+    let age_ms = member.as_of_ms.saturating_sub(*read_ms);
+    let error = error.as_ref().filter(|_| age_ms >= SHADOW_AGE_MS_MAX)?;
+    let summary =
+        format!("this shadow's data is {} old, because it cannot read tikv/pd: {error}", duration(age_ms));
+    let check = single(Code::ShadowOutdated, summary, format!("pd-ctl -u {of} health"));
+    Some(Check { since_ms: Some(*read_ms), oldest_ms: Some(age_ms), ..check })
+}
+
+fn lead(member: &MemberPart) -> Vec<Check> {
+    let since_ms = member.no_leader_since_ms;
+    let for_ms = since_ms.map(|since| member.as_of_ms.saturating_sub(since));
+    let reported = for_ms.map_or(String::new(), |ms| format!(" for {}", duration(ms)));
+    // Suggests only a command that works without a leader.
+    let mut next = vec!["pd-ctl health".to_owned()];
+    let majority = majority(member).map_or(String::new(), |reported| format!("; {reported}"));
+    let (code, summary) = if member.leader.is_none() {
+        let name = &member.name;
+        let summary = format!(
+            "{name} has seen no leader{reported}, so timestamps and scheduling have stopped{majority}"
+        );
+        (Code::NoLeader, summary)
+    } else if member.leading && !member.serves {
+        // Suggests a restart, because a leader that does not serve cannot resign.
+        if for_ms.is_some_and(|ms| ms >= NO_TIMESTAMPS_MS_MAX) {
+            next.push(restart(member));
+        }
+        let summary =
+            format!("{} is the leader but has served no timestamps{reported}{majority}", member.name);
+        (Code::NoTimestamps, summary)
+    } else {
+        return Vec::new();
+    };
+    vec![Check { count: 1, since_ms, oldest_ms: for_ms, next, ..bare(code, summary) }]
+}
+
+/// Names the voters that must run before a leader can be elected: the silent ones if they are known, or else all
+/// others.
+fn majority(member: &MemberPart) -> Option<String> {
+    let voters: Vec<&MemberState> = member.others.iter().filter(|o| o.votes()).collect();
+    let silent: Vec<&MemberState> = voters.iter().copied().filter(|o| o.healthy == Some(false)).collect();
+    let named = if silent.is_empty() { &voters } else { &silent };
+    let place = |o: &&MemberState| match o.member.peer_urls.first() {
+        None => o.member.name.clone(),
+        Some(url) => format!("{} ({url})", o.member.name),
+    };
+    let places = named.iter().take(VOTERS_NAMED_MAX).map(place).collect::<Vec<_>>().join(", ");
+    match voters.len() + usize::from(!member.is_learner) {
+        _ if voters.is_empty() => None,
+        1 => Some(format!(
+            "the only voter must be running, so check {places}. If it is lost, {}",
+            switch::without_the_voter(&member.switch)
+        )),
+        all => Some(format!(
+            "{} of {all} voters must be running and able to reach each other, so check {places}",
+            all / 2 + 1
+        )),
+    }
+}
+
+fn begun(member: &MemberPart) -> Option<Check> {
+    if member.bootstrapped != Some(false) || member.leader.is_none() {
+        return None;
+    }
+    if let Some(id) = member.expected_cluster_id {
+        let summary = format!(
+            "this PD group is empty, but stores or clients of cluster {id} are calling it. If their group was lost, stop this one \
+             and restore a snapshot, or recover the cluster without one"
+        );
+        return Some(single(
+            Code::NotBootstrapped,
+            summary,
+            format!("pd-ctl recover pd-recovered --cluster-id {id}"),
+        ));
+    }
+    let summary = "the cluster is empty, because no store has started yet".to_owned();
+    // The command may be run on this machine or on another one. A store on a loopback address works only on this
+    // machine.
+    let host = if is_loopback(&member.address) { "127.0.0.1" } else { "HOST" };
+    // A store takes its certificates only from a file.
+    let file = if member.uses_tls { " --config store.toml" } else { "" };
+    Some(single(
+        Code::NotBootstrapped,
+        summary,
+        format!("store --pd {} --addr {host}:20160 --data-dir ./store-1{file}", member.address),
+    ))
+}
+
+fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let bare = host.trim_start_matches('[').trim_end_matches(']');
+    bare == "localhost" || bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
+    let stuck_ms = member.planner_stuck_ms?;
+    let old = cluster.map_or("there is no data about regions and stores".to_owned(), |part| {
+        let age_ms = member.as_of_ms.saturating_sub(part.wall_ms_at);
+        format!("the data about regions and stores is {} old", duration(age_ms))
+    });
+    // In a group with one voter, no other member can become leader.
+    let next = match member.others.iter().any(MemberState::votes) {
+        true => "pd-ctl member leader resign".to_owned(),
+        false => restart(member),
+    };
+    let waited = duration(stuck_ms);
+    let summary = format!("the planner of {} has not responded for {waited}, so {old}", member.name);
+    Some(Check {
+        count: 1,
+        since_ms: Some(member.as_of_ms.saturating_sub(stuck_ms)),
+        oldest_ms: Some(stuck_ms),
+        subjects: vec![Subject::Member(member.name.clone())],
+        next: vec![next],
+        ..bare(Code::PlannerStuck, summary)
+    })
+}
+
+fn restart(member: &MemberPart) -> String {
+    format!("restart pd-server on {}", member.name)
+}
+
+fn learning(cluster: &ClusterPart) -> Option<Check> {
+    let ClusterHealth { learning: true, heard, began, .. } = &cluster.health else { return None };
+    let regions = match heard.regions_permille {
+        1_000.. => "all regions".to_owned(),
+        share => format!("{} % of the regions", share / 10),
+    };
+    let stores = count(heard.stores_expected, "store");
+    let summary = format!("the new leader has heard from {regions} and {} of {stores}", heard.stores);
+    let since = cluster.wall_ms(*began);
+    Some(Check {
+        // Number of stores without a heartbeat. If all have sent one, the leader still waits for Regions, which counts
+        // as 1.
+        count: heard.stores_expected.saturating_sub(heard.stores).max(1),
+        since_ms: Some(since),
+        oldest_ms: Some(cluster.wall_ms_at.saturating_sub(since)),
+        next: vec!["pd-ctl store".to_owned()],
+        ..bare(Code::Learning, summary)
+    })
+}
+
+/// Checks of the other members that only the leader can make.
+fn others(member: &MemberPart) -> Vec<Check> {
+    let mut found = Vec::new();
+    let silent: Vec<&MemberState> = member.others.iter().filter(|o| o.healthy == Some(false)).collect();
+    let longest_ms = silent.iter().filter_map(|o| o.silent_ms).max();
+    let voters = 1 + member.others.iter().filter(|o| o.votes()).count();
+    let living = voters - silent.iter().filter(|o| o.votes()).count();
+    let spare = living.saturating_sub(voters / 2 + 1);
+    found.extend(
+        about(&silent, Code::MemberUnreachable, |names| {
+            let verb = if silent.len() == 1 { "is" } else { "are" };
+            format!(
+                "{names} {verb} disconnected from the leader; the group tolerates {}",
+                count(spare as u64, "more failure")
+            )
+        })
+        .map(|check| Check {
+            since_ms: longest_ms.map(|ms| member.as_of_ms.saturating_sub(ms)),
+            oldest_ms: longest_ms,
+            ..check
+        }),
+    );
+    found.extend(lagging(member));
+    found.extend(even(member));
+    let differing: Vec<&MemberState> = member
+        .others
+        .iter()
+        .filter(|o| !o.member.program_version.is_empty() && o.member.program_version != member.version)
+        .collect();
+    let versions = about(&differing, Code::MemberVersions, |names| {
+        let versions: BTreeSet<&str> = differing.iter().map(|o| o.member.program_version.as_str()).collect();
+        let versions = versions.into_iter().collect::<Vec<_>>().join(", ");
+        let runs = if differing.len() == 1 { "runs" } else { "run" };
+        format!("{names} {runs} a different version ({versions}) than {} ({})", member.name, member.version)
+    });
+    // Only the table output shows the versions of the programs.
+    let next = vec!["pd-ctl -o table member".to_owned()];
+    found.extend(versions.map(|check| Check { next, ..check }));
+    found
+}
+
+/// Members that respond but do not follow the log.
+fn lagging(member: &MemberPart) -> Option<Check> {
+    let is_stuck = |o: &MemberState| o.stuck_ms.is_some_and(|ms| ms >= STUCK_MS_MAX);
+    let is_far = |o: &MemberState| o.lag_entries.is_some_and(|lag| lag >= LAG_ENTRIES_MAX);
+    let is_lagging = |o: &MemberState| o.healthy == Some(true) && (is_far(o) || is_stuck(o));
+    let lagging: Vec<&MemberState> =
+        member.others.iter().filter(|o| o.lost_entries || is_lagging(o)).collect();
+    let how = |o: &&MemberState| {
+        let name = &o.member.name;
+        if o.lost_entries {
+            return format!("{name} has lost entries that it had acknowledged and must be replaced");
+        }
+        let lacks = match o.lag_entries {
+            Some(lag) => format!("{name} is {} behind the leader's log", count(lag, "entry")),
+            None => format!("{name} follows no leader"),
+        };
+        match o.stuck_ms.filter(|_| is_stuck(o)) {
+            Some(ms) => format!("{lacks} and has accepted none for {}", duration(ms)),
+            None => format!("{lacks}, and the limit is {LAG_ENTRIES_MAX}"),
+        }
+    };
+    let reported = lagging.iter().map(how).collect::<Vec<_>>().join("; ");
+    let mut check = about(&lagging, Code::MemberLagging, |_| reported)?;
+    // Only a member that has lost entries must be replaced. The others catch up by themselves.
+    let replaced = lagging.iter().filter(|o| o.lost_entries && is_plain(&o.member.name));
+    check.next.extend(replaced.map(|o| format!("pd-ctl member delete name {}", o.member.name)));
+    Some(check)
+}
+
+/// Members that respond, but wait for their log or their state machine.
+fn stalled(member: &MemberPart) -> Option<Check> {
+    let names = &member.stalled;
+    let how = |name| {
+        format!("{name} is more than 1 s behind in writing or applying its log, so its disk may be hanging")
+    };
+    let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
+    of_members(Code::MemberLagging, summary, names, "pd-ctl member")
+}
+
+/// An even number of members tolerates no more failures than one member less.
+fn even(member: &MemberPart) -> Option<Check> {
+    let members = 1 + member.others.len();
+    if !members.is_multiple_of(2) || !member.switch.unreplaced.is_empty() {
+        return None;
+    }
+    let learners: Vec<&str> =
+        member.others.iter().filter(|o| !o.votes()).map(|o| o.member.name.as_str()).collect();
+    let voters = members - learners.len();
+    let failures = count((voters.saturating_sub(1) / 2) as u64, "failure");
+    let mut summary = format!("the group has {} and tolerates {failures}", count(voters as u64, "voter"));
+    if !learners.is_empty() {
+        summary.push_str(&format!("; {} stays a learner until another member joins", learners.join(", ")));
+    }
+    // Other machines cannot reach a member with the default URLs. On this machine, the default ports are in use.
+    let (client, peer) = match is_loopback(&member.address) {
+        true => ("127.0.0.1:3379", "127.0.0.1:3380"),
+        false => ("HOST:2379", "HOST:2380"),
+    };
+    // With TLS, the command also needs the certificates, which are in the configuration of the other members.
+    let (scheme, config) = if member.uses_tls { ("https", " --config pd.toml") } else { ("http", "") };
+    let next = format!(
+        "pd-server --name NAME --data-dir DIR --client-urls {scheme}://{client} --peer-urls {scheme}://{peer} --join {scheme}://{}{config}",
+        member.address
+    );
+    Some(single(Code::MembersEven, summary, next))
+}
+
+fn about(members: &[&MemberState], code: Code, summary: impl FnOnce(String) -> String) -> Option<Check> {
+    let names: Vec<String> = members.iter().map(|other| other.member.name.clone()).collect();
+    of_members(code, summary(names.join(", ")), &names, "pd-ctl member")
+}
+
+/// Members with a full disk. Only for itself does this member know the directory.
+fn full_disks(member: &MemberPart) -> Option<Check> {
+    let own =
+        member.disk.as_ref().map(|disk| format!("the disk of {} is full: {}", member.name, shortage(disk)));
+    let full: Vec<&MemberState> = member.others.iter().filter(|other| other.disk_full).collect();
+    let others = full.iter().map(|other| format!("the disk of {} is full", other.member.name));
+    let summary = own.iter().cloned().chain(others).collect::<Vec<_>>().join("; ");
+    let names = own.iter().map(|_| &member.name).chain(full.iter().map(|other| &other.member.name));
+    let next = member.disk.as_ref().map_or("pd-ctl member".to_owned(), |disk| {
+        let shown = if disk.free.files < disk.needed.files { "-i" } else { "-h" };
+        format!("df {shown} {}", disk.folder.display())
+    });
+    of_members(Code::MemberDiskFull, summary, names, next)
+}
+
+/// Says what is missing on a full disk.
+fn shortage(disk: &disk::Full) -> String {
+    let (folder, free, needed) = (disk.folder.display(), disk.free, disk.needed);
+    if free.bytes < needed.bytes {
+        format!("{} are free in {folder}, but {} are needed", bytes(free.bytes), bytes(needed.bytes))
+    } else if free.files < needed.files {
+        format!("{} inodes are free in {folder}, but {} are needed", free.files, needed.files)
+    } else {
+        format!("a write ran out of space in {folder}, perhaps because of a quota")
+    }
+}
+
+/// Timestamps never go back. After a clock was ahead, they stay ahead until the clock has caught up.
+fn timestamps(member: &MemberPart) -> Option<Check> {
+    let ahead_ms = member.timestamps_ahead_ms;
+    if ahead_ms < TIMESTAMPS_AHEAD_MS_MIN {
+        return None;
+    }
+    let end = Duration::from_millis(member.as_of_ms.saturating_add(ahead_ms)).min(LAST_MOMENT);
+    let end = humantime::format_rfc3339_seconds(UNIX_EPOCH + end);
+    let summary = format!(
+        "timestamps are {} ahead of the clock of {}, which catches up at {end}",
+        duration(ahead_ms),
+        member.name
+    );
+    of_members(Code::TimestampsAhead, summary, [&member.name], format!("check the clock of {}", member.name))
+}
+
+/// Settings that a person changed but that have no effect.
+fn settings(member: &MemberPart) -> Option<Check> {
+    let unapplied = &member.unapplied;
+    if unapplied.is_empty() {
+        return None;
+    }
+    let reported =
+        unapplied.iter().take(SETTINGS_NAMED_MAX).map(|one| format!("{} = {}", one.name, one.value));
+    let reported = reported.collect::<Vec<_>>().join(", ");
+    let more = match unapplied.len().saturating_sub(SETTINGS_NAMED_MAX) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let number = count(unapplied.len() as u64, "setting");
+    let verb = if unapplied.len() == 1 { "is" } else { "are" };
+    let summary = format!("{number} {verb} not applied by this version: {reported}{more}");
+    let mut next: Vec<String> =
+        unapplied.iter().flat_map(|one| &one.undo).take(SETTINGS_NAMED_MAX).cloned().collect();
+    if member.shadow.is_some() {
+        // The settings still have their effect in tikv/pd, so nobody should reset them there.
+        next = vec!["pd-ctl shadow report".to_owned()];
+    } else if next.is_empty() {
+        next.push(format!("pd-ctl mute {} --for 7d", Code::SettingsIgnored));
+    }
+    Some(Check { count: unapplied.len() as u64, next, ..bare(Code::SettingsIgnored, summary) })
+}
+
+/// Members that cannot be reached at a URL that they announce.
+fn wrong_urls(member: &MemberPart) -> Option<Check> {
+    let own = member.wrong_url.iter().map(|url| (&member.name, url));
+    let others =
+        member.others.iter().filter_map(|other| Some((&other.member.name, other.wrong_url.as_ref()?)));
+    let wrong: Vec<(&String, &WrongUrl)> = own.chain(others).collect();
+    let summary = wrong.iter().map(|(name, url)| format!("{name} {url}")).collect::<Vec<_>>().join("; ");
+    of_members(Code::MemberWrongUrl, summary, wrong.iter().map(|(name, _)| *name), "pd-ctl member")
+}
+
+fn clock(member: &MemberPart) -> Option<Check> {
+    if member.clock_ahead_ms < CLOCK_MS_MIN {
+        return None;
+    }
+    let name = &member.name;
+    let ahead = duration(member.clock_ahead_ms);
+    let summary = format!(
+        "the clock of {name} is ahead of the other members by {ahead} more than the tolerated 500 ms, so it is held back"
+    );
+    of_members(Code::ClockAhead, summary, [name], format!("correct the clock of {name}"))
+}

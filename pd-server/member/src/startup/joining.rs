@@ -1,0 +1,219 @@
+//! How a new member joins a running group. It checks whether there is one, and asks the members in `--join` and the
+//! members that those name, until the leader has added it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use pd_kv::data_dir::AgreedMember;
+use pd_records::config::ServerUrl;
+use proto::etcdserverpb as etcd;
+use tls::Tls;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::texts;
+use super::waiting::Waiting;
+use crate::membership::discovery::MemberRefused;
+use crate::membership::member_directory::MemberDirectory;
+use crate::membership::service::{MemberCallError, ask_for_members, ask_to_join};
+use crate::{MemberId, StartError};
+
+/// Pause between two rounds of requests.
+const ASK_PAUSE: Duration = Duration::from_millis(500);
+
+/// The URLs of `--join` belong to more than one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "--join names members of different clusters ({0}); list only members of the cluster that this member should \
+     join"
+)]
+pub struct OtherClusters(String);
+
+#[derive(Debug, Default)]
+struct MemberResponses {
+    /// Cluster ID and members by URL. The cluster ID is 0 if the member does not know it yet.
+    by_url: BTreeMap<String, (u64, Vec<etcd::Member>)>,
+    /// One line for each URL that did not respond, with the reason.
+    reasons: BTreeSet<String>,
+}
+
+/// Checks that these URLs belong to one cluster, as far as their members respond. This happens before anything is
+/// written, here or in the group.
+///
+/// # Errors
+/// The URLs belong to more than one cluster.
+pub async fn look_before_joining(
+    tls: &Tls,
+    urls: &[ServerUrl],
+    waiting: &Waiting,
+) -> Result<(), OtherClusters> {
+    let urls = texts(urls);
+    waiting.set("joining: contacting the members in --join", urls.iter().cloned());
+    MemberResponses::of(tls, &urls).await.one_cluster()
+}
+
+/// Returns whether a group is running at one of these URLs. A member in a group lists its members, and any other one
+/// responds that it is not started.
+///
+/// # Errors
+/// The URLs belong to more than one cluster.
+pub(crate) async fn runs(tls: &Tls, urls: &BTreeSet<String>) -> Result<bool, OtherClusters> {
+    let survey = MemberResponses::of(tls, urls).await;
+    survey.one_cluster()?;
+    Ok(!survey.by_url.is_empty())
+}
+
+/// Waits until a group is running at one of these URLs while this member has no agreement. With an agreement, the
+/// running group may be the one that this member agreed on.
+///
+/// # Errors
+/// The URLs belong to more than one cluster.
+pub(super) async fn until_runs(
+    directory: &MemberDirectory,
+    urls: &BTreeSet<String>,
+) -> Result<(), StartError> {
+    loop {
+        sleep(ASK_PAUSE).await;
+        if directory.agreement().is_none()
+            && runs(directory.tls(), urls).await?
+            && directory.agreement().is_none()
+        {
+            return Ok(());
+        }
+    }
+}
+
+/// Asks the group at `urls` to add this member as a learner. Waits for as long as the group has no leader. Returns all
+/// members, including this one. Asking again does no harm.
+///
+/// # Errors
+/// The group rejects this member, or the URLs belong to more than one cluster.
+pub async fn join(
+    directory: &MemberDirectory,
+    urls: &BTreeSet<String>,
+    waiting: &Waiting,
+) -> Result<Vec<AgreedMember>, StartError> {
+    let mut logged = BTreeSet::new();
+    waiting.set("joining: asking the group to add this member", urls.iter().cloned());
+    loop {
+        let survey = MemberResponses::of(directory.tls(), urls).await;
+        survey.one_cluster()?;
+        let mut reasons = survey.reasons.clone();
+        for url in survey.candidates() {
+            let own = directory.own();
+            if own.client_urls.contains(&url) {
+                // The group has added this member, but the response was lost. This URL is its own, where nobody responds
+                // yet.
+                continue;
+            }
+            let handshake = directory.identity().to_bytes();
+            match ask_to_join(directory.tls(), &url, own.peer_urls.clone(), &handshake).await {
+                Ok(members) => {
+                    let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+                    info!(url, members = names.join(", "), "the group accepted this member as a learner");
+                    return Ok(agreed(directory, members));
+                }
+                Err(MemberCallError::Refused(reason)) => {
+                    return Err(MemberRefused::new("of the group".into(), url, reason).into());
+                }
+                Err(MemberCallError::Unanswered(reason)) => {
+                    reasons.insert(format!("{url}: {reason}"));
+                }
+            }
+        }
+        waiting.set("joining: the group has not accepted this member yet", reasons.iter().cloned());
+        if reasons != logged {
+            for reason in &reasons {
+                warn!(reason, "the group has not accepted this member yet");
+            }
+            logged = reasons;
+        }
+        sleep(ASK_PAUSE).await;
+    }
+}
+
+impl MemberResponses {
+    /// Asks all members concurrently, so that one that hangs delays no other.
+    async fn of(tls: &Tls, urls: &BTreeSet<String>) -> Self {
+        let asked = urls.iter().map(|url| async move { (url, ask_for_members(tls, url).await) });
+        let mut survey = Self::default();
+        for (url, response) in join_all(asked).await {
+            match response {
+                Ok(response) => {
+                    survey.by_url.insert(url.clone(), response);
+                }
+                Err(MemberCallError::Refused(reason) | MemberCallError::Unanswered(reason)) => {
+                    survey.reasons.insert(format!("{url}: {reason}"));
+                }
+            }
+        }
+        survey
+    }
+
+    /// Ignores members that did not respond or do not know their cluster yet.
+    fn one_cluster(&self) -> Result<(), OtherClusters> {
+        let known = self.by_url.iter().filter(|(_, (cluster, _))| *cluster != 0);
+        let clusters: BTreeSet<u64> = known.clone().map(|(_, (cluster, _))| *cluster).collect();
+        if clusters.len() <= 1 {
+            return Ok(());
+        }
+        let named: Vec<String> =
+            known.map(|(url, (cluster, _))| format!("{url} belongs to cluster {cluster}")).collect();
+        Err(OtherClusters(named.join(", ")))
+    }
+
+    /// The URLs to ask: all that responded, and those of the members that they named.
+    fn candidates(&self) -> BTreeSet<String> {
+        let named = self.by_url.values().flat_map(|(_, members)| members);
+        let named = named.flat_map(|member| member.client_ur_ls.iter().cloned());
+        self.by_url.keys().cloned().chain(named).collect()
+    }
+}
+
+/// The members in the form that this member saves. It learns the incarnations of the others later, from the replicated
+/// records.
+fn agreed(directory: &MemberDirectory, members: Vec<etcd::Member>) -> Vec<AgreedMember> {
+    let own = directory.identity().agreed_member();
+    let others =
+        members.into_iter().filter(|member| member.id != own.member_id.0).map(|member| AgreedMember {
+            name: member.name,
+            member_id: MemberId(member.id),
+            incarnation: String::new(),
+            peer_urls: member.peer_ur_ls,
+            client_urls: member.client_ur_ls,
+        });
+    let mut all: Vec<AgreedMember> = others.chain([own.clone()]).collect();
+    all.sort_unstable();
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn survey(answers: &[(&str, u64, &str)]) -> MemberResponses {
+        let answers = answers.iter().map(|(url, cluster, client_url)| {
+            let member = etcd::Member { client_ur_ls: vec![(*client_url).into()], ..etcd::Member::default() };
+            ((*url).to_owned(), (*cluster, vec![member]))
+        });
+        MemberResponses { by_url: answers.collect(), ..MemberResponses::default() }
+    }
+
+    #[test]
+    fn members_of_two_clusters_are_told_apart() {
+        assert_eq!(survey(&[]).one_cluster(), Ok(()));
+        assert_eq!(
+            survey(&[("http://a", 7, ""), ("http://b", 7, ""), ("http://c", 0, "")]).one_cluster(),
+            Ok(())
+        );
+        let text = survey(&[("http://a", 7, ""), ("http://b", 8, "")]).one_cluster().unwrap_err().to_string();
+        assert!(text.contains("http://a belongs to cluster 7, http://b belongs to cluster 8"), "{text}");
+    }
+
+    #[test]
+    fn members_that_responded_or_were_named_are_candidates() {
+        let asked = survey(&[("http://peer", 7, "http://client")]).candidates();
+        assert_eq!(asked, ["http://client", "http://peer"].map(str::to_owned).into());
+    }
+}

@@ -1,0 +1,114 @@
+//! Why a member does not start.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::{DataDirError, MemberRefused, OtherClusters};
+
+/// Why a member does not start. Each text names the cause and what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The replicated state cannot be opened.
+    #[error(
+        "{0}; if its files are damaged, keep the directory as it is and stop this member; the others continue \
+         without it. To replace it, run `pd-ctl member delete name NAME`, then start it with an empty --data-dir \
+         and --join (removing only the directory `state` works only if the Raft log still begins with its first \
+         entry)"
+    )]
+    State(io::Error),
+    /// The replicated state cannot be opened, but its files are not damaged.
+    #[error("{error}; nothing is damaged: {remedy}, and start this member again with the same directory")]
+    StateInaccessible {
+        error: io::Error,
+        /// The first step that the user should take.
+        remedy: &'static str,
+    },
+    /// A socket, a thread or a file failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Raft(raft_core::Error),
+    /// Data that this member acknowledged may be lost, so it must not continue (rule 3).
+    #[error(
+        "{0}. To replace it, keep this directory as it is, run `pd-ctl member delete name NAME` on a healthy \
+         member, then start it with an empty --data-dir and --join"
+    )]
+    Lost(raft_core::Error),
+    #[error(transparent)]
+    Refused(#[from] MemberRefused),
+    /// The cluster of tikv/pd cannot be taken over.
+    #[error("--take-over {}: {error}", path.display())]
+    Takeover { path: PathBuf, error: io::Error },
+    /// The cluster of a running tikv/pd cannot be taken over.
+    #[error("--adopt {url}: {reason}")]
+    Adopt { url: String, reason: String },
+    /// The member of tikv/pd whose data directory this is cannot be replaced.
+    #[error("data directory {} belongs to tikv/pd: {reason}", path.display())]
+    InPlace { path: PathBuf, reason: String },
+    /// A step has failed after the fence. The text says how to get a PD again.
+    #[error("{0}. {1}")]
+    AfterFence(Box<StartError>, String),
+    /// The cluster of a running tikv/pd cannot be read.
+    #[error("--shadow {url}: {reason}")]
+    Shadow { url: String, reason: String },
+    /// The URLs in `join` belong to different clusters.
+    #[error(transparent)]
+    OtherClusters(#[from] OtherClusters),
+    #[error(
+        "{0}. There is no other member to compare the clock with. Correct the clock, or start once with \
+         --accept-clock if it is right"
+    )]
+    Clock(String),
+}
+
+impl From<raft_core::Error> for StartError {
+    fn from(error: raft_core::Error) -> Self {
+        use raft_core::Error;
+        match error {
+            Error::Damaged { .. } | Error::Inconsistent { .. } => Self::Lost(error),
+            Error::Folder { .. }
+            | Error::Io(_)
+            | Error::GroupExists(_)
+            | Error::NoGroup(_)
+            | Error::Stopped => Self::Raft(error),
+        }
+    }
+}
+
+impl StartError {
+    /// True if another start with the same directory and command would fail in the same way. A service manager should then
+    /// not restart the process. This is false if the group rejects the member, because its old entry may soon be
+    /// removed there, and then it can join.
+    pub fn is_final(&self) -> bool {
+        match self {
+            Self::DataDir(error) => error.is_final(),
+            Self::OtherClusters(_) | Self::Lost(_) => true,
+            Self::State(_)
+            | Self::StateInaccessible { .. }
+            | Self::Io(_)
+            | Self::Raft(_)
+            | Self::Refused(_)
+            | Self::Takeover { .. }
+            | Self::Adopt { .. }
+            | Self::InPlace { .. }
+            | Self::AfterFence(..)
+            | Self::Shadow { .. }
+            | Self::Clock(_) => false,
+        }
+    }
+
+    /// The error for a state that cannot be opened. A full disk has its own text, because a person could otherwise
+    /// replace the member without need.
+    pub fn of_state(error: io::Error) -> Self {
+        let remedy = match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room on its disk",
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+                "give its user write access (check the owner and mode of the directory, and the mount options)"
+            }
+            _ => return Self::State(error),
+        };
+        Self::StateInaccessible { error, remedy }
+    }
+}

@@ -91,3 +91,18 @@ async fn one_group_of_timestamps_serves_all_keyspaces() {
     let first = first.timestamp.unwrap();
     assert!((second.physical, second.logical) > (first.physical, first.logical));
 }
+
+#[tokio::test]
+async fn a_flood_of_requests_does_not_move_timestamps_ahead_of_the_clock() {
+    // The bound is 3 s ahead of the clock, and each of these requests uses up a millisecond.
+    const LEAD_MAX_MS: u64 = 3_500;
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    let request = pdpb::TsoRequest { header: pd.header(), count: (1 << 18) - 1, ..Default::default() };
+    let mut responses = pd.client.tso(stream::iter(vec![request; 7_000])).await.unwrap().into_inner();
+    while let Some(response) = responses.message().await.unwrap() {
+        let physical_ms = u64::try_from(response.timestamp.unwrap().physical).unwrap();
+        let lead_ms = physical_ms.saturating_sub(pd_kv::wall_clock::now_ms());
+        assert!(lead_ms <= LEAD_MAX_MS, "timestamps are {lead_ms} ms ahead");
+    }
+}

@@ -40,7 +40,7 @@ const SWEEP_KEY_TIME: Duration = Duration::from_micros(50);
 const BOUND_AHEAD_NS: u64 = 3_000_000_000;
 
 /// Shortest distance between a window's start and its bound. It matters if the wall clock is behind the saved bound.
-const BOUND_ROOM_NS: u64 = 200_000_000;
+pub const BOUND_ROOM_NS: u64 = 200_000_000;
 
 /// Interval between syncs. The Raft log can repeat all changes that are not synced. But a member without others
 /// compares its clock with the last timestamp at the start, and it reads that from the state before the log is

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
 use pd_kv::restore::{RestoredSnapshot, first_revision};
-use pd_kv::state::{Compare, KeyRange, KvError, Op, Revision, Txn, Writer};
+use pd_kv::state::{BOUND_ROOM_NS, Compare, KeyRange, KvError, Op, Revision, Txn, Writer};
 use pd_kv::term::Term;
 use pd_records::keyspaces::{DEFAULT_KEYSPACE, DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceState, NO_KEYSPACE_ID};
 use pd_records::resource_control::{DEFAULT_GROUP, default_group};
@@ -259,6 +259,7 @@ impl LeaderTerm {
     async fn keep_bound(&self, keys: &Keys, first: TimestampWindow) {
         let (mut pause, counters) = (BOUND_PAUSE, self.tso.counters());
         let mut last = (Instant::now(), self.clock.unguarded_ms());
+        let mut raised = last.0;
         loop {
             let now = (Instant::now(), self.clock.unguarded_ms());
             if (now.0 - last.0).as_millis().cast_signed() - i128::from(now.1 - last.1) > SETBACK_MS_MIN {
@@ -267,6 +268,9 @@ impl LeaderTerm {
             last = now;
             // Wait for whichever comes first.
             let _ = timeout(pause, self.tso.bound_wanted()).await;
+            // Each raise grants this much time, so more of them would let a flood of requests run ahead of the clock.
+            sleep(Duration::from_nanos(BOUND_ROOM_NS).saturating_sub(raised.elapsed())).await;
+            raised = Instant::now();
             pause = match self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await {
                 Ok(bound) => {
                     counters.bounds_saved.fetch_add(1, Relaxed);

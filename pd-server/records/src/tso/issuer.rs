@@ -44,7 +44,7 @@ pub(super) enum IssueError {
 
 pub(super) struct Issuer {
     inner: Mutex<IssuerState>,
-    clock: Arc<WallClock>,
+    pub(super) clock: Arc<WallClock>,
     lease_holds: LeaseCheck,
     /// Signals that a request has found the lease lapsed. [`Issuer::watch_lease`] then watches it.
     lapsed: Condvar,

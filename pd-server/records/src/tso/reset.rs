@@ -7,7 +7,8 @@ use pd_kv::state::{KvError, Writer};
 
 use super::{LOGICAL_BITS, Timestamp, TsoError, TsoHandle};
 
-/// Longest distance that a forced request may jump. Timestamps can never go back, so a mistyped number would stay.
+/// How far requests may move timestamps ahead of the clock, whatever the settings say and however many are sent. Timestamps
+/// can never go back, so a mistyped number would stay.
 const FORCED_GAP_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// A request to continue timestamps above `target`.
@@ -39,15 +40,17 @@ pub enum ResetError {
 }
 
 impl TimestampReset {
-    /// Checks the target against the newest timestamp. `false` if there is nothing to do.
-    fn check(self, newest: Timestamp) -> Result<bool, ResetError> {
+    /// Checks the target against the newest timestamp and the clock. `false` if there is nothing to do.
+    fn check(self, newest: Timestamp, clock_ms: i64) -> Result<bool, ResetError> {
         if self.target <= newest {
             return if self.forced { Ok(false) } else { Err(ResetError::Behind) };
         }
-        let gap_max = if self.forced { FORCED_GAP_MAX.max(self.gap_max) } else { self.gap_max };
-        let gap_ms = self.target.physical_ms.saturating_sub(newest.physical_ms);
-        if u128::try_from(gap_ms).unwrap_or(0) >= gap_max.as_millis() {
-            return Err(ResetError::TooFar(gap_max));
+        let unforced = (!self.forced).then_some((newest.physical_ms, self.gap_max));
+        for (from_ms, gap_max) in unforced.into_iter().chain([(clock_ms, FORCED_GAP_MAX)]) {
+            let gap_ms = u128::try_from(self.target.physical_ms.saturating_sub(from_ms)).unwrap_or(0);
+            if gap_ms >= gap_max.as_millis() {
+                return Err(ResetError::TooFar(gap_max));
+            }
         }
         Ok(true)
     }
@@ -58,7 +61,7 @@ impl TsoHandle {
     /// starts above the target, too.
     pub async fn reset(&self, writer: &Writer, keys: &Keys, reset: TimestampReset) -> Result<(), ResetError> {
         let newest = self.request(1).await?.timestamp;
-        if !reset.check(newest)? {
+        if !reset.check(newest, self.issuer.clock.now_ms())? {
             return Ok(());
         }
         let target_ns = u64::try_from(reset.target.physical_ms).unwrap_or(0).saturating_mul(1_000_000);
@@ -93,7 +96,7 @@ mod tests {
         let hour_ms = 3_600_000;
         let after = |ms| Timestamp { physical_ms: now.physical_ms + ms, ..now };
         let check = |target, forced| {
-            TimestampReset { target, gap_max: Duration::from_secs(24 * 3_600), forced }.check(now)
+            TimestampReset { target, gap_max: Duration::from_secs(24 * 3_600), forced }.check(now, now.physical_ms)
         };
         for behind in [now, after(-1), Timestamp::default()] {
             assert_eq!((check(behind, false), check(behind, true)), (Err(ResetError::Behind), Ok(false)));
@@ -103,6 +106,16 @@ mod tests {
         assert!(matches!(check(after(24 * hour_ms), false), Err(ResetError::TooFar(_))));
         assert_eq!(check(after(24 * hour_ms), true), Ok(true));
         assert!(matches!(check(Timestamp::of_composed(u64::MAX), true), Err(ResetError::TooFar(_))));
+    }
+
+    #[test]
+    fn neither_repetition_nor_a_setting_moves_timestamps_over_a_year_ahead() {
+        let day = |days: i64| Timestamp { physical_ms: days * 86_400_000, logical: 0 };
+        for forced in [false, true] {
+            let reset = |days| TimestampReset { target: day(days), gap_max: Duration::MAX, forced };
+            assert_eq!(reset(364).check(day(300), 0), Ok(true));
+            assert_eq!(reset(366).check(day(364), 0), Err(ResetError::TooFar(FORCED_GAP_MAX)));
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use pd_kv::keys::{self, DecodeError, Keys};
 use pd_kv::state::{Compare, Kv, KvError, Op, Txn, TxnResult};
 use pd_kv::term::Term;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 
 /// Number of IDs that are reserved at a time, as in tikv/pd.
 pub(crate) const WINDOW: u64 = 1_000;
@@ -18,6 +18,10 @@ const RESERVE_TRIES: usize = 3;
 
 /// Highest value to which a tool can raise the last reserved ID. The IDs above it are enough for ever.
 const RAISED_MAX: u64 = 1 << 62;
+
+/// How far allocation continues above an ID that a store uses although it was never allocated. Other Regions with such IDs
+/// may not have reported yet.
+const UNKNOWN_MARGIN: u64 = 100_000_000;
 
 /// Allocates IDs. It is cheap to clone, and works from any thread.
 #[derive(Clone)]
@@ -72,11 +76,8 @@ impl Ids {
     /// The first ID of a new cluster is 1. A new leader skips the rest of the former leader's window.
     pub async fn alloc(&self, term: Term, count: u32) -> Result<u64, IdError> {
         let count = u64::from(count.max(1));
-        let mut window = self.window.lock().await;
-        let key = self.key();
-        if !window.is_of(term, &key) {
-            *window = self.load(term, key.clone()).await?;
-        }
+        let mut window = self.window(term).await?;
+        let key = window.key.clone();
         for _ in 0..RESERVE_TRIES {
             if let Some(last) = window.take(count) {
                 return Ok(last);
@@ -100,11 +101,8 @@ impl Ids {
     pub async fn raise(&self, term: Term, to: u64, conditions: Vec<Compare>) -> Result<TxnResult, IdError> {
         check_last_id(to)?;
         // Only this leader can reserve IDs, and it cannot do so while the window is locked.
-        let mut window = self.window.lock().await;
-        let key = self.key();
-        if !window.is_of(term, &key) {
-            *window = self.load(term, key.clone()).await?;
-        }
+        let mut window = self.window(term).await?;
+        let key = window.key.clone();
         if to <= window.last {
             return Err(IdError::NotAbove { last: window.last, asked: to });
         }
@@ -119,6 +117,23 @@ impl Ids {
             Err(_) => *window = IdWindow::default(),
         }
         Ok(done?)
+    }
+
+    /// If this ID was never allocated, returns the last reserved ID that is safe from now on. An ID that is too high to be
+    /// ever reached needs none.
+    pub async fn safe_above(&self, term: Term, used: u64) -> Result<Option<u64>, IdError> {
+        let window = self.window(term).await?;
+        Ok(Some(used.saturating_add(UNKNOWN_MARGIN)).filter(|to| used > window.last && *to <= RAISED_MAX))
+    }
+
+    /// Locks the window of this term.
+    async fn window(&self, term: Term) -> Result<MutexGuard<'_, IdWindow>, IdError> {
+        let mut window = self.window.lock().await;
+        let key = self.key();
+        if !window.is_of(term, &key) {
+            *window = self.load(term, key).await?;
+        }
+        Ok(window)
     }
 
     /// An empty window after all IDs that were ever reserved.

@@ -32,7 +32,7 @@ impl Marker {
         writer.txn(Txn::of(vec![op])).await.map(drop)
     }
 
-    fn key(self, keys: &Keys) -> Bytes {
+    pub fn key(self, keys: &Keys) -> Bytes {
         match self {
             Self::SnapshotRecovering => keys.snapshot_recovering(),
             Self::PitrRestoreMode => keys.pitr_restore_mode(),

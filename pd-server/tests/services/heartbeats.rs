@@ -382,3 +382,71 @@ async fn a_heartbeat_that_cannot_be_decoded_ends_its_stream_and_names_the_field(
     let status = responses.message().await.unwrap_err();
     assert!(status.message().contains("RegionHeartbeatRequest.header"), "{status}");
 }
+
+#[tokio::test]
+async fn an_operator_can_undo_a_heartbeat_with_a_wrong_epoch_or_term() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    let heartbeats = Heartbeats::open(&mut pd).await;
+    let undo = async |id| {
+        assert_eq!(server.http("DELETE", &format!("/pd/api/v1/admin/cache/region/{id}")).await.0, 200);
+    };
+    let halves = [region(7, "", "b", 3), region(8, "b", "d", 3)];
+    // Heartbeats are handled in order, so this one shows that those before it were.
+    let mut version = 3;
+    let mut handled = async |pd: &mut PdConnection| {
+        version += 1;
+        heartbeats.send(&region(9, "d", "", version)).await;
+        wait_for_region(pd, 9, version).await;
+    };
+    heartbeats.send(&region(90, "", "d", 1_000)).await;
+    heartbeats.send(&halves[0]).await;
+    handled(&mut pd).await;
+    assert_eq!(region_by_id(&mut pd, 7).await, None);
+    undo(90).await;
+    assert!(region_by_id(&mut pd, 90).await.is_some(), "clients keep their route");
+    for half in &halves {
+        heartbeats.send(half).await;
+        wait_for_region(&mut pd, half.id, 3).await;
+    }
+
+    let in_term = |term| pdpb::RegionHeartbeatRequest {
+        header: heartbeats.header.clone(),
+        region: Some(halves[0].clone()),
+        leader: halves[0].peers.first().copied(),
+        term,
+        ..Default::default()
+    };
+    heartbeats.sender.send(in_term(1 << 40)).await.unwrap();
+    handled(&mut pd).await;
+    for (is_undone, known_version) in [(false, 3), (true, 4)] {
+        if is_undone {
+            undo(7).await;
+        }
+        heartbeats.send(&region(7, "", "b", 4)).await;
+        handled(&mut pd).await;
+        wait_for_region(&mut pd, 7, known_version).await;
+    }
+    heartbeats.send(&halves[0]).await;
+    handled(&mut pd).await;
+    wait_for_region(&mut pd, 7, 4).await;
+}
+
+#[tokio::test]
+async fn ids_continue_above_those_that_stores_report() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    let continues_above = async |pd: &mut PdConnection, used: u64| {
+        let deadline = Deadline::start();
+        let request = pdpb::AllocIdRequest { header: pd.header(), ..Default::default() };
+        while pd.client.alloc_id(request.clone()).await.unwrap().into_inner().id <= used {
+            deadline.pause(&format!("ID {used} would be allocated again")).await;
+        }
+    };
+    let heartbeats = Heartbeats::open(&mut pd).await;
+    let high = region(1 << 32, "", "", 3);
+    heartbeats.send(&high).await;
+    continues_above(&mut pd, high.peers[0].id).await;
+    pd.put_store(store(1 << 40, &[])).await;
+    continues_above(&mut pd, 1 << 40).await;
+}

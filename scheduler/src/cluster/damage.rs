@@ -1,5 +1,6 @@
 //! The replicas that stores report as damaged. TiKV names the Regions that overlap a corrupt SST file in each heartbeat. It
-//! deletes the file once none of them is left on the store, and panics if that takes longer than an hour.
+//! deletes the file once none of them is left on the store, and panics if that takes longer than an hour. It also panics if the file
+//! holds the store's own records, is the third damaged one, or cannot be deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

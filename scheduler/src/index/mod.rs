@@ -68,7 +68,7 @@ use reader::{Shared, bare_view, fill_counters};
 use splice::RangePlace;
 
 use crate::config::KeyRange;
-use crate::model::{RegionId, RegionReport, RegionView, StoreId, Time};
+use crate::model::{RegionEpoch, RegionId, RegionReport, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 use crate::store_map::StoreMap;
 
@@ -105,6 +105,8 @@ pub(crate) struct Index {
     holes: usize,
     total_weight_kib: u64,
     dropped: Vec<RegionId>,
+    /// See [`Index::doubt`].
+    doubted: Vec<(RegionId, RegionEpoch)>,
     /// The last draft of a page. It is kept to reuse its memory.
     scratch: Draft,
 }
@@ -142,6 +144,7 @@ impl Index {
             holes: 1,
             total_weight_kib: 0,
             dropped: Vec::new(),
+            doubted: Vec::new(),
             scratch: Draft::default(),
         }
     }
@@ -416,6 +419,7 @@ impl Index {
         let stores = stores.collect::<Result<SmallVec<[StoreSlot; 4]>, _>>()?;
         let (known, claim) = match place {
             RangePlace::Same(slot) => {
+                self.doubted.retain(|(region, _)| *region != report.meta.id);
                 self.put_in_place(slot, report, &stores, print, now);
                 self.shared.changes.note(report.meta.id);
                 return Ok(Put { slot, range_changed: false });

@@ -19,6 +19,9 @@ use crate::refusal::Refusal;
 /// A page with fewer entries than this is merged with its right neighbour.
 const MERGE_BELOW: usize = 24;
 
+/// Regions that can be doubted at a time. Above the limit, the oldest doubt is dropped.
+const DOUBTED_MAX: usize = 1_024;
+
 /// A known Region that overlaps the range of a reported one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Overlapped {
@@ -82,7 +85,7 @@ impl Index {
             let (epoch, term) = (page.entries()[at].epoch, self.line(slot).term());
             let has_older_epoch = meta.epoch.is_older_than(epoch);
             let has_older_term = report.term > 0 && report.term < term;
-            if (has_older_epoch || has_older_term) && !self.has_lost_majority(slot) {
+            if (has_older_epoch || has_older_term) && !self.may_be_wrong(slot) {
                 return Err(if has_older_epoch {
                     stale(meta.id, epoch)
                 } else {
@@ -93,14 +96,14 @@ impl Index {
         let newer = overlapped.iter().find(|other| {
             other.id != meta.id
                 && meta.epoch.version < other.epoch.version
-                && !self.has_lost_majority(other.slot)
+                && !self.may_be_wrong(other.slot)
         });
         if let Some(other) = newer {
             return Err(stale(other.id, other.epoch));
         }
         if matches!(place, RangePlace::Other { .. }) {
             let mut former = self.shared.former.newer_than(meta).into_iter();
-            if let Some(Held { page, at }) = former.find(|held| !self.is_lost(&held.page, held.at)) {
+            if let Some(Held { page, at }) = former.find(|held| !self.entry_may_be_wrong(&held.page, held.at)) {
                 return Err(stale(page.entries()[at].id, page.entries()[at].epoch));
             }
         }
@@ -122,14 +125,31 @@ impl Index {
         RangePlace::Other { known, claim: Claim { window, overlapped } }
     }
 
-    /// Whether most voters of a known Region are on stores that were removed for good. Then only unsafe recovery can
-    /// have changed the Region, and its newest replica that was left may be older than what PD knows.
-    fn has_lost_majority(&self, slot: Slot) -> bool {
-        let (page, at) = self.page_of(slot);
-        self.is_lost(page, at)
+    /// Lets any report replace this Region as it is known now. No limit can tell a wrong epoch or term from a true one, so
+    /// a person has to say so.
+    pub fn doubt(&mut self, region: RegionId) {
+        // The Region may also block the hole that it has left.
+        self.shared.former.clear();
+        if let Some(slot) = self.find(region) {
+            let (page, at) = self.page_of(slot);
+            self.doubted.push((region, page.entries()[at].epoch));
+            self.doubted.drain(..self.doubted.len().saturating_sub(DOUBTED_MAX));
+        }
     }
 
-    fn is_lost(&self, page: &Page, at: usize) -> bool {
+    fn may_be_wrong(&self, slot: Slot) -> bool {
+        let (page, at) = self.page_of(slot);
+        self.entry_may_be_wrong(page, at)
+    }
+
+    fn entry_may_be_wrong(&self, page: &Page, at: usize) -> bool {
+        let entry = &page.entries()[at];
+        self.doubted.contains(&(entry.id, entry.epoch)) || self.has_lost_majority(page, at)
+    }
+
+    /// Whether most voters of a known Region are on stores that were removed for good. Then only unsafe recovery can
+    /// have changed the Region, and its newest replica that was left may be older than what PD knows.
+    fn has_lost_majority(&self, page: &Page, at: usize) -> bool {
         let removed = self.shared.removed_stores.load();
         !removed.is_empty()
             && !page.meta(at, &self.store_ids).has_majority(|peer| !removed.contains(&peer.store))

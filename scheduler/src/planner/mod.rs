@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::effect::Effect;
 use crate::index::RegionReader;
-use crate::model::Time;
+use crate::model::{RegionId, Time};
 use crate::operator::{IdRange, OperatorController, scatter_next};
 use crate::region_index::RegionIndex;
 use crate::schedulers::Schedulers;
@@ -49,6 +49,8 @@ pub struct Planner {
     tombstone_at: Time,
     /// Accepted heartbeats that changed more than counters.
     region_changes: u64,
+    /// The highest ID of a store, Region or peer that this planner was told about.
+    highest_id: u64,
 }
 
 impl Planner {
@@ -76,6 +78,7 @@ impl Planner {
             periodic_work_at: now,
             tombstone_at: now,
             region_changes: 0,
+            highest_id: 0,
         }
     }
 
@@ -131,6 +134,17 @@ impl Planner {
     /// Drops reserved IDs up to this one, because somebody else has used them.
     pub fn use_ids_above(&mut self, id: u64) {
         self.control.ids.use_above(id);
+    }
+
+    /// The highest ID that stores have reported, which must never be allocated again.
+    #[must_use]
+    pub fn highest_id(&self) -> u64 {
+        self.highest_id
+    }
+
+    /// Lets the next heartbeat for any keys of this Region replace it, even if that has an older epoch or term.
+    pub fn doubt_region(&mut self, region: RegionId) {
+        self.control.cluster.index.doubt(region);
     }
 
     /// The next effect. The caller must drain all effects after every call.

@@ -1,13 +1,16 @@
 //! Requests that need IDs: new peers, and the new Regions of splits. They wait while IDs are reserved, and are then
-//! tried again.
+//! tried again. Also keeps the allocator above the IDs that stores report.
 
 use std::time::Duration;
 
-use pd_records::ids::IdError;
+use pd_kv::keys::Keys;
+use pd_kv::state::{Compare, Writer};
+use pd_records::ids::{IdError, Ids};
+use pd_records::markers::Marker;
 use scheduler::{IdRange, OperatorId, Refusal, SplitGrant, Time};
 use tracing::warn;
 
-use super::Owner;
+use super::{Owner, TaskContext};
 use crate::owner::requests::{AddOperatorCall, AskSplit, CallError, Request};
 
 /// Most requests that wait for IDs. Further ones are rejected.
@@ -100,4 +103,42 @@ impl Owner {
             }
         }
     }
+
+    /// Stores can use IDs that this group never allocated, for example after `pd-recover` with too low an ID. Rejecting
+    /// them would lock the stores out, so allocation continues above them.
+    pub(super) fn check_reported_ids(&mut self) {
+        let highest = self.planner.highest_id();
+        if self.is_checking_ids || highest <= self.checked_id || self.planner.is_shadow() {
+            return;
+        }
+        self.is_checking_ids = true;
+        let TaskContext { ids, writer, keys, requests, .. } = &self.tasks;
+        let (ids, writer, keys, requests) = (ids.clone(), writer.clone(), keys.clone(), requests.clone());
+        self.tasks.runtime.spawn(async move {
+            let raised = raise_above(&ids, &writer, &keys, highest).await;
+            if raised.is_err() {
+                tokio::time::sleep(IDS_RETRY).await;
+            }
+            let _ = requests.send(Request::IdsChecked { highest, raised }).await;
+        });
+    }
+
+    pub(super) fn ids_checked(&mut self, highest: u64, raised: Result<Option<u64>, IdError>) {
+        self.is_checking_ids = false;
+        let Ok(raised) = raised else { return };
+        self.checked_id = highest;
+        if let Some(last_id) = raised {
+            warn!(id = highest, last_id, "a store uses an ID that was never allocated, so IDs continue far above it");
+            self.planner.use_ids_above(last_id);
+        }
+    }
+}
+
+/// Returns the last reserved ID if it had to be raised.
+async fn raise_above(ids: &Ids, writer: &Writer, keys: &Keys, used: u64) -> Result<Option<u64>, IdError> {
+    let Some(to) = ids.safe_above(writer.term(), used).await? else { return Ok(None) };
+    // A tool that restores a backup sets the ID itself, and would fail if it were higher already.
+    let unless_restoring = Compare::absent(Marker::SnapshotRecovering.key(keys));
+    let done = ids.raise(writer.term(), to, vec![unless_restoring]).await?;
+    Ok(done.succeeded.then_some(to))
 }

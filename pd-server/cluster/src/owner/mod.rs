@@ -107,6 +107,9 @@ pub(crate) struct Owner {
     /// Requests that wait for IDs.
     waiting: VecDeque<WaitingForIds>,
     ids_in_flight: bool,
+    /// The highest reported ID that was compared with the allocated ones.
+    checked_id: u64,
+    is_checking_ids: bool,
     stores: Arc<ArcSwap<Stores>>,
     tasks: TaskContext,
     /// Records the stores that the planner chooses for affinity groups.
@@ -150,6 +153,8 @@ impl Owner {
             min_resolved_in_flight: false,
             waiting: VecDeque::new(),
             ids_in_flight: false,
+            checked_id: 0,
+            is_checking_ids: false,
             stores,
             metrics,
             configured_version: tasks.replicated_config.now().cluster_version.0.clone(),
@@ -230,6 +235,7 @@ impl Owner {
                 may_tick_at = Instant::now() + (tick_began.elapsed() * TICK_REST).min(TICK_REST_MAX);
             }
             self.load.count(began.elapsed());
+            self.check_reported_ids();
             self.carry_out();
             self.write_next();
         }
@@ -322,6 +328,7 @@ impl Owner {
                 }
             }
             Request::IdsReserved(result) => self.ids_reserved(now, result),
+            Request::IdsChecked { highest, raised } => self.ids_checked(highest, raised),
         }
     }
 

@@ -120,6 +120,8 @@ pub enum Request {
     },
     /// Result of a background task that reserved IDs.
     IdsReserved(Result<IdRange, IdError>),
+    /// Result of a background task that compared a reported ID with the allocated ones.
+    IdsChecked { highest: u64, raised: Result<Option<u64>, IdError> },
 }
 
 /// Sends the owner a request and waits for its response.

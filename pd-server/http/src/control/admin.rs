@@ -1,5 +1,6 @@
-//! The log level of this process, and numbers that tools raise when they restore a backup.
+//! The log level of this process, numbers that tools raise when they restore a backup, and the undo of a wrong heartbeat.
 
+use axum::extract::Path;
 use bytes::Bytes;
 use http::StatusCode;
 use pd_front::Need::{Admin, Operate};
@@ -9,18 +10,20 @@ use pd_records::ids::IdError;
 use pd_records::logging;
 use pd_records::markers::Marker;
 use pd_records::tso::{ResetError, Timestamp, TimestampReset};
+use scheduler::RegionId;
 use serde_json::{Map, Value};
 use tracing::info;
 
 use crate::HttpResult;
 use crate::codec::{json, json_body, query};
-use crate::routing::{Route, Session, not_written};
+use crate::routing::{Route, Session, not_leader, not_written};
 
 pub fn routes() -> Vec<Route> {
     vec![
         Route::post("/pd/api/v1/admin/log", Operate, Local, set_log_level).label("SetLogLevel"),
         Route::post("/pd/api/v1/admin/reset-ts", Admin, Leader, reset_ts).label("ResetTS"),
         Route::post("/pd/api/v1/admin/base-alloc-id", Admin, Leader, raise_ids).label("recoverAllocID"),
+        Route::delete("/pd/api/v1/admin/cache/region/{id}", Operate, Leader, doubt_region).label("DeleteRegionCache"),
     ]
 }
 
@@ -33,6 +36,13 @@ async fn set_log_level(body: Bytes) -> HttpResult {
     logging::set_level(level);
     info!(level = name, "log level changed");
     Ok(json::ok(&"The log level is updated."))
+}
+
+/// Undoes a heartbeat whose epoch or term was too high. Unlike in tikv/pd, clients keep their route until a store replaces it.
+async fn doubt_region(session: Session, Path(region): Path<String>) -> HttpResult {
+    let region = query::id(&region).map(RegionId).map_err(json::bad_request)?;
+    session.bootstrapped()?.plan(move |planner, _| planner.doubt_region(region)).await.map_err(|_| not_leader())?;
+    Ok(json::ok(&"The region is removed from server cache."))
 }
 
 /// Moves timestamps forward. A tool that restores a backup does this, so that new timestamps are above the restored ones.

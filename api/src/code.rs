@@ -369,6 +369,10 @@ codes! {
         "A member ignores an unknown key or an unusable value in its configuration file.",
         "Immediately.",
         "Correct the file and restart the member. If it is a [cluster setting](configuration.md#cluster-settings), also apply it with `pd-ctl config set`.";
+    EncryptionPartial, "ENCRYPTION_PARTIAL", Attention, "Data is not encrypted on {}",
+        "Some members [encrypt their data](encryption.md), and others do not.",
+        "Immediately. This is normal while you turn encryption on or off.",
+        "Give all members the same `[security.encryption]`, and restart one at a time.";
     MemberCertificate, "MEMBER_CERTIFICATE", Attention, "{} has a problem with TLS files",
         "A member's certificate expires within 14 days, or its TLS files have changed and cannot be loaded, so it keeps using the previous ones.",
         "Within 3 s on that member, and within 10 s on the others.",

@@ -57,7 +57,7 @@ pub const NEWEST_VERSION: (u64, u64) = (9, 0);
 
 const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
 /// tikv/pd's data keys, sealed with its master key. They decrypt the Regions in the files of its members.
-const ENCRYPTION_KEYS: &str = "encryption_keys";
+pub const ENCRYPTION_KEYS: &str = "encryption_keys";
 const PAGE: i64 = 100;
 /// Most bytes of an answer. Even a page of oversized records fits.
 const ANSWER_BYTES_MAX: usize = 160 << 20;

@@ -40,7 +40,7 @@ use crate::migration::in_place::{self, Replaced};
 use crate::migration::inheritance::{Inheritance, Origin};
 use crate::migration::old_files::OldFilesService;
 use crate::migration::shadow::Shadow;
-use crate::migration::{Migration, keep_out};
+use crate::migration::{encryption, Migration, keep_out};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
 use crate::startup::clock_check::Facts;
 use crate::startup::joining::look_before_joining;
@@ -366,7 +366,7 @@ async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartErr
         fence::check(url, &config.tls).await?;
     }
     match &config.take_over {
-        Some(path) => read_data_dir(path).await.map(drop),
+        Some(path) => read_data_dir(path, config).await.map(drop),
         None => Ok(()),
     }
 }
@@ -392,7 +392,7 @@ async fn origin(
     let read = match (first, &config.adopt, &config.take_over) {
         (Some(replaced), ..) => replaced.adopt(taker).await,
         (None, Some(url), _) => fence::adopt(url, None, taker).await,
-        (None, None, Some(path)) => read_data_dir(path).await,
+        (None, None, Some(path)) => read_data_dir(path, config).await,
         (None, None, None) => return Ok(Origin::Own),
     };
     match read {
@@ -412,13 +412,14 @@ async fn open_data_dir(config: &Config) -> Result<DataDir, StartError> {
     Ok(opened.await.map_err(io::Error::other)??)
 }
 
-async fn read_data_dir(path: &Path) -> Result<Inheritance, StartError> {
+async fn read_data_dir(path: &Path, config: &Config) -> Result<Inheritance, StartError> {
     let path = path.to_path_buf();
     let read = tokio::task::spawn_blocking({
         let path = path.clone();
         move || Inheritance::read(&path)
     });
-    read.await.map_err(io::Error::other)?.map_err(|error| StartError::Takeover { path, error })
+    let checked = read.await.map_err(io::Error::other)?.and_then(|it| encryption::check_files(it, config));
+    checked.map_err(|error| StartError::Takeover { path, error })
 }
 
 /// The snapshot with which the first leader starts, if there is one in the data directory.

@@ -166,6 +166,8 @@ async fn marked_keys_are_in_no_file_while_encryption_is_on_and_survive_every_cha
 
     scene.restart(0, PLAIN).await?;
     scene.shown_in(new, &ALL).await?;
+    let status = format!("{}/pd/api/v2/health", scene.cluster.members()[1].client_url());
+    eventually("the warning", TIMEOUT, async || http::expect("GET", &status, "", 200, "on pd-1 in plain text").await).await?;
     ensure!(
         !std::fs::read_to_string(scene.cluster.members()[0].data().join("member.json"))?
             .contains("encryption")

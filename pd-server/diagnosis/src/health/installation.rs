@@ -25,7 +25,13 @@ pub fn checks(members: &MemberPart) -> impl Iterator<Item = Check> {
     let (names, summary) = problems(members, |it| &it.backup_problem, " ");
     let backups =
         of_members(Code::BackupFailing, summary, names, "make backup.dir writable, or free space there");
-    [file, stray, backups].into_iter().flatten()
+
+    let (names, summary) = problems(members, |it| if it.encrypts { "" } else { "in plain text" }, " ");
+    let summary = format!("other members encrypt their data, but it is stored on {summary}");
+    let next = "give all members the same [security.encryption], and restart one at a time";
+    let plain = of_members(Code::EncryptionPartial, summary, names, next)
+        .filter(|_| members.installations.values().any(|it| it.encrypts));
+    [file, stray, backups, plain].into_iter().flatten()
 }
 
 /// The members that have a problem, and a text that states each problem once, after the names and the `separator`.

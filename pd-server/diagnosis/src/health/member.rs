@@ -71,6 +71,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
             file_mistakes: it.file_mistakes,
             stray_tikv_pd: it.stray_tikv_pd,
             backup_problem: it.backup_problem,
+            encrypts: it.encrypts,
         };
         ((it.name.clone(), security), (it.name, installation))
     });

@@ -120,4 +120,5 @@ pub struct Installation {
     pub file_mistakes: String,
     pub stray_tikv_pd: String,
     pub backup_problem: String,
+    pub encrypts: bool,
 }

@@ -83,6 +83,9 @@ pub struct MemberIdentity {
     /// Why the sender's last scheduled snapshot failed.
     #[prost(string, tag = "25")]
     pub backup_problem: String,
+    /// The sender encrypts its data at rest.
+    #[prost(bool, tag = "26")]
+    pub encrypts: bool,
 }
 
 /// Identifies one of the members that have agreed to begin the group.

@@ -49,6 +49,7 @@ pub struct MemberDirectory {
     tls: Tls,
     /// Every client that reaches this member may do everything.
     is_open: bool,
+    encrypts: bool,
     file_mistakes: String,
     pub(crate) stray_tikv_pd: StrayTikvPd,
     /// Why the last scheduled snapshot failed. Empty if it did not.
@@ -109,6 +110,7 @@ impl MemberDirectory {
             initial: config.initial_cluster.clone(),
             tls: config.tls.clone(),
             is_open: config.is_open(),
+            encrypts: config.encryption.is_on(),
             file_mistakes: shortened(config.file_mistakes.join("; ")),
             stray_tikv_pd: StrayTikvPd::default(),
             backup_problem: Mutex::default(),
@@ -194,6 +196,7 @@ impl MemberDirectory {
             file_mistakes: self.file_mistakes.clone(),
             stray_tikv_pd: shortened(self.stray_tikv_pd.sign().unwrap_or_default()),
             backup_problem: shortened(self.backup_problem.lock().clone()),
+            encrypts: self.encrypts,
         }
     }
 

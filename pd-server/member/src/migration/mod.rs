@@ -25,7 +25,7 @@
 //!
 //! A member that gets no response concludes nothing from it. It waits, and its [`Progress`] says what for.
 
-mod encryption;
+pub(crate) mod encryption;
 pub(crate) mod fence;
 pub mod hand_back;
 pub(crate) mod in_place;

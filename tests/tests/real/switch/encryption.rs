@@ -72,7 +72,11 @@ async fn an_encrypted_tikv_pd_is_shadowed_adopted_and_read_from_its_files() -> R
     restart_shows_mark(&mut old).await?;
 
     old.stop(0)?;
-    let mut heir = member(&["--take-over", &old.cluster.members()[0].data().to_string_lossy()])?;
+    let take_over = ["--take-over", &old.cluster.members()[0].data().to_string_lossy()];
+    let mut plain = member(&take_over)?;
+    plain.start_members()?;
+    is_rejected(plain.member(0).process_mut())?;
+    let mut heir = member(&take_over)?;
     start_encrypted(&mut heir).await?;
     report_mark(&heir.endpoints()[0]).await?;
 

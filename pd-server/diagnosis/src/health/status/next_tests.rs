@@ -110,13 +110,14 @@ fn statuses() -> [Health; 13] {
         file_mistakes: "unknown key a".into(),
         stray_tikv_pd: "cannot restart".into(),
         backup_problem: "cannot write".into(),
+        encrypts: true,
     };
     let one_of_two = MemberPart {
         as_of_ms: 1_700_000_000_000,
         address: address.clone(),
         others: vec![unhealthy],
         security: unprotected("pd-2"),
-        installations: [("pd-1".to_owned(), installation)].into(),
+        installations: [("pd-1".to_owned(), installation), ("pd-3".to_owned(), Installation::default())].into(),
         planner_stuck_ms: Some(5_000),
         clock_ahead_ms: 40,
         timestamps_ahead_ms: 20_000,

@@ -272,7 +272,7 @@ fn a_second_build_gives_the_same_bytes(programs: &Path, package: &Package) -> Re
 }
 
 /// Installs the commit that is checked out. Run it with
-/// `make one T=cargo_installs_the_programs_from_a_clone`.
+/// `make one T=cargo_installs_the_programs_from_a_clone ARGS=--ignored`.
 #[test]
 #[ignore = "compiles all dependencies anew"]
 fn cargo_installs_the_programs_from_a_clone() -> Result<()> {

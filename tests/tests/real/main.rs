@@ -18,6 +18,7 @@ mod round_trip;
 mod scaling;
 mod security;
 mod shadow;
+mod soak;
 mod statements;
 mod store_faults;
 mod switch;

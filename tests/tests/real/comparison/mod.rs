@@ -2,6 +2,7 @@
 //!
 //! The requests are the [`examples`] and their [`variations`]. The servers must agree on whether they accept a request, on
 //! what it changes and on which items a read selects, unless the list of [`differences`] says why they do not.
+//! `SEED` chooses other variations, and `TOPIC` one topic of the examples.
 
 mod differences;
 mod examples;

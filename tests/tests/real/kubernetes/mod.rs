@@ -1,4 +1,5 @@
-//! The steps of `docs/kubernetes.md`, with the real image, API server and operators.
+//! The steps of `docs/kubernetes.md`, with the real image, API server and operators. Stand-ins replace the
+//! scheduler, the kubelet, DNS and kube-proxy. `BASE_IMAGE` names the image to build on.
 
 mod control_plane;
 mod manifests;

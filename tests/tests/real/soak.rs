@@ -1,0 +1,155 @@
+//! Hours of a changing SQL load with a fault every few minutes. The status must be `ok` between the faults, and the
+//! resources of a member must level off.
+//!
+//! A restart would hide a leak, so the first member is never killed, and it gets the leadership back after each fault.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use testkit::cluster::Member;
+use testkit::real::{FAILOVER, STORE_AWAY, Scenario, Sql};
+use testkit::usage;
+use tokio::time::sleep;
+
+const USUAL_MINUTES: u64 = 120;
+/// How long the load runs without a fault in each round.
+const CALM: Duration = Duration::from_secs(120);
+/// Long enough for a store to count as disconnected.
+const OUTAGE: Duration = Duration::from_secs(30);
+const ROWS: u64 = 256;
+/// The peak of the last quarter may exceed that of the second by this factor. Steady growth from nothing would double it.
+const GROWTH_MAX: f64 = 1.25;
+const RESOURCES: [&str; 4] = ["bytes of memory", "bytes in files", "threads", "descriptors"];
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    LeaderKilled,
+    StoreKilled,
+    LeaderFrozen,
+    TidbKilled,
+    StoreFrozen,
+}
+
+const FAULTS: [Fault; 5] =
+    [Fault::LeaderKilled, Fault::StoreKilled, Fault::LeaderFrozen, Fault::TidbKilled, Fault::StoreFrozen];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs, and takes two hours"]
+async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()> {
+    let minutes = std::env::var("MINUTES").map_or(Ok(USUAL_MINUTES), |text| text.parse()).context("MINUTES")?;
+    let mut scenario = Scenario::start(3, 4).await?;
+    scenario.pd.run("config set split-merge-interval 1m").await?;
+    let (start, mut samples) = (Instant::now(), Vec::new());
+    for (round, fault) in FAULTS.into_iter().cycle().enumerate() {
+        lead(&scenario, 0).await?;
+        load(scenario.sql(), round).await?;
+        let sample = resources(&scenario.group.members()[0])?;
+        eprintln!("minute {}: {:?}", start.elapsed().as_secs() / 60, RESOURCES.iter().zip(sample).collect::<Vec<_>>());
+        samples.push(sample);
+        if start.elapsed().as_secs() >= minutes * 60 {
+            break;
+        }
+        eprintln!("fault: {fault:?}");
+        Box::pin(cause(&mut scenario, fault, round)).await?;
+        scenario.progress().await?;
+        scenario.healthy().await?;
+    }
+    ensure_level(&samples)?;
+    scenario.finish().await
+}
+
+/// Creates and splits a table, keeps another part of it busy than in the last round, and drops it.
+async fn load(sql: Sql, round: usize) -> Result<()> {
+    let (table, round) = (format!("round_{round}"), round as u64);
+    sql.create_table(&table, ROWS).await?;
+    sql.split_table(&table, 2 + round % 4 * 4).await?;
+    let (start, first) = (Instant::now(), round * 37 % ROWS * 1000);
+    let statement = match round % 3 {
+        0 => format!("UPDATE {table} SET a = a + 1 WHERE id BETWEEN {first} AND {first} + 20000"),
+        1 => format!("SELECT SUM(a) FROM {table} WHERE id >= {first}"),
+        _ => format!("REPLACE INTO {table} SELECT id + 1, a, b FROM {table} WHERE id % 1000 = 0 LIMIT 64"),
+    };
+    while start.elapsed() < CALM {
+        sql.run(&statement).await?;
+        sleep(Duration::from_millis(20 + round % 4 * 100)).await;
+    }
+    sql.run(&format!("DROP TABLE {table}")).await
+}
+
+/// Causes the fault and ends it again.
+async fn cause(scenario: &mut Scenario, fault: Fault, round: usize) -> Result<()> {
+    let store = round % scenario.tikv.len();
+    match fault {
+        Fault::LeaderKilled => {
+            lead(scenario, 1 + round % 2).await?;
+            scenario.fail_over().await
+        }
+        Fault::LeaderFrozen => {
+            // TiKV needs a while to give up its connection to the frozen member.
+            scenario.expect(&[FAILOVER, STORE_AWAY].concat());
+            let leader = scenario.group.members()[scenario.pd_leader().await?].process();
+            leader.pause()?;
+            sleep(OUTAGE).await;
+            leader.resume()
+        }
+        Fault::StoreKilled => {
+            scenario.expect(STORE_AWAY);
+            scenario.tikv[store].process.kill()?;
+            sleep(OUTAGE).await;
+            scenario.start_tikv(store).await
+        }
+        Fault::StoreFrozen => {
+            scenario.expect(STORE_AWAY);
+            scenario.tikv[store].process.pause()?;
+            sleep(OUTAGE).await;
+            scenario.tikv[store].process.resume()
+        }
+        Fault::TidbKilled => {
+            scenario.tidb[0].process.kill()?;
+            scenario.tidb[0].process.start()
+        }
+    }
+}
+
+async fn lead(scenario: &Scenario, member: usize) -> Result<()> {
+    let name = scenario.group.members()[member].name();
+    scenario
+        .until(&format!("{name} to lead"), async || {
+            if scenario.pd_leader().await? != member {
+                scenario.pd.run(&format!("member leader transfer {name}")).await?;
+            }
+            ensure!(scenario.pd_leader().await? == member, "another member leads");
+            Ok(())
+        })
+        .await
+}
+
+/// The current values of [`RESOURCES`].
+fn resources(member: &Member) -> Result<[u64; 4]> {
+    let pid = member.process().pid().context("the member does not run")?;
+    let count = |what| anyhow::Ok(std::fs::read_dir(format!("/proc/{pid}/{what}"))?.count() as u64);
+    Ok([usage::resident_bytes(pid), size(member.data())?, count("task")?, count("fd")?])
+}
+
+fn size(directory: &Path) -> Result<u64> {
+    let mut bytes = 0;
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        // The member may remove a file at any time.
+        let Ok(metadata) = entry.metadata() else { continue };
+        bytes += if metadata.is_dir() { size(&entry.path())? } else { metadata.len() };
+    }
+    Ok(bytes)
+}
+
+fn ensure_level(samples: &[[u64; 4]]) -> Result<()> {
+    let quarter = samples.len() / 4;
+    ensure!(quarter > 0, "{} rounds are too few to judge", samples.len());
+    for (index, name) in RESOURCES.iter().enumerate() {
+        let peak = |from: usize| samples[from..][..quarter].iter().map(|sample| sample[index]).max().unwrap_or(0);
+        let (early, late) = (peak(quarter), peak(samples.len() - quarter));
+        ensure!(late as f64 <= early as f64 * GROWTH_MAX, "the {name} have grown from {early} to {late}");
+    }
+    Ok(())
+}

@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use testkit::cluster::binaries;
 
+use super::page::{self, Compared};
 use super::plan::COMPARED_REGIONS;
 use super::report::{self, Figure, FigureTarget, Results, short};
 use super::{BenchPlan, OF_HEALTH, of_servers};
@@ -43,9 +44,10 @@ struct Side {
 }
 
 /// Measures both servers `runs` times, and prints the medians. Fails afterwards if this build has failed a load.
-pub async fn compare(plan: &BenchPlan, other: &Path, runs: NonZeroUsize) -> Result<()> {
+pub async fn compare(plan: &BenchPlan, other: &Path, runs: NonZeroUsize, writes_page: bool) -> Result<()> {
     let other = other.canonicalize().with_context(|| format!("--beside {}", other.display()))?;
     let mut sides = sides(plan.clone(), &other)?;
+    ensure!(!writes_page || sides[0].plan.is_tikv_pd, "--write needs tikv/pd as the program of --beside");
     for run in 1..=runs.get() {
         for side in &mut sides {
             println!("run {run} of {runs}: {}", side.name);
@@ -59,7 +61,23 @@ pub async fn compare(plan: &BenchPlan, other: &Path, runs: NonZeroUsize) -> Resu
     for failure in &other.results.failures {
         println!("{} has failed: {failure}", other.name);
     }
-    report::ensure_none_failed(&this.results.failures)
+    report::ensure_none_failed(&this.results.failures)?;
+    if writes_page { page::write(&compared(other, this)) } else { Ok(()) }
+}
+
+/// The figures that both servers have.
+fn compared(other: &Side, this: &Side) -> Vec<Compared> {
+    let mut all: Vec<Compared> = Vec::new();
+    for &Figure { name, target, .. } in &this.results.figures {
+        let spreads = [other, this].map(|side| Spread::of(&side.results.figures, name));
+        if let [Some(theirs), Some(ours)] = spreads
+            && all.iter().all(|known| known.name != name)
+        {
+            let is_lost = verdict(target, theirs, ours).contains("worse");
+            all.push(Compared { name, ours: short(ours.median), theirs: short(theirs.median), is_lost });
+        }
+    }
+    all
 }
 
 /// Returns the other server and this build, each with the loads that it gets.

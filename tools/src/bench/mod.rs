@@ -18,6 +18,7 @@ mod large;
 mod latency;
 mod listing;
 mod lookups;
+mod page;
 mod plan;
 mod planner;
 mod query_region;

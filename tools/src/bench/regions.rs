@@ -6,7 +6,6 @@ use anyhow::Result;
 use bytes::Bytes;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::{RegionHeartbeatRequest, RequestHeader, TimeInterval};
-use scheduler::{PeerId, RegionId, RegionMeta, RegionReport, StoreId};
 use testkit::cluster::ports;
 
 const FIRST_REGION: u64 = 1_000_000;
@@ -99,27 +98,6 @@ impl ClusterSize {
             term: 6,
             ..Default::default()
         }
-    }
-}
-
-/// Returns a heartbeat as the planner reads it, without its traffic.
-pub fn report(heartbeat: RegionHeartbeatRequest) -> RegionReport {
-    let peer = |peer: &Peer| scheduler::Peer::voter(PeerId(peer.id), StoreId(peer.store_id));
-    let region = heartbeat.region.unwrap_or_default();
-    let epoch = region.region_epoch.unwrap_or_default();
-    RegionReport {
-        leader: peer(&heartbeat.leader.unwrap_or_default()),
-        term: heartbeat.term,
-        size_bytes: heartbeat.approximate_size,
-        keys: heartbeat.approximate_keys,
-        meta: RegionMeta {
-            id: RegionId(region.id),
-            peers: region.peers.iter().map(peer).collect(),
-            start_key: region.start_key,
-            end_key: region.end_key,
-            epoch: scheduler::RegionEpoch { conf_ver: epoch.conf_ver, version: epoch.version },
-        },
-        ..RegionReport::default()
     }
 }
 

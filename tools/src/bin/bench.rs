@@ -31,6 +31,9 @@ struct BenchFlags {
     /// How often --beside measures each of the two servers, in turn.
     #[arg(long, default_value = "5", requires = "beside")]
     runs: std::num::NonZeroUsize,
+    /// Write the comparison with tikv/pd into docs/performance.md and the README.
+    #[arg(long, requires_all = ["beside", "real"], conflicts_with = "only")]
+    write: bool,
     /// Also measure the pause of a SQL client. DIR has tikv-server and tidb-server, or is a version that tiup has installed.
     #[arg(long, value_name = "DIR", value_parser = Programs::at)]
     real: Option<Programs>,
@@ -42,7 +45,7 @@ async fn main() -> Result<()> {
     let length = Duration::from_secs(flags.seconds);
     let plan = BenchPlan::new(flags.regions, length, flags.only, flags.real);
     if let Some(other) = &flags.beside {
-        return bench::compare(&plan, other, flags.runs).await;
+        return bench::compare(&plan, other, flags.runs, flags.write).await;
     }
     // <target>/<profile>/bench -> <target>/bench.json
     let program = std::env::current_exe()?;

@@ -1,6 +1,6 @@
 // Chooses the member that the page talks to: the one that served it, or another one if that fails. The browser contacts
 // the others at their client URLs. If it cannot reach them, for example behind a proxy, the page waits until its own
-// member answers again.
+// member responds again.
 
 import { signal } from "./lib/dom.js";
 import { ask } from "./lib/stream.js";
@@ -13,7 +13,7 @@ const OTHERS_MAX = 16;
 /** How often the page updates its list of members. */
 const LEARN_MS = 60_000;
 /** Timeout of a response. */
-const ANSWER_MS = 1_000;
+const RESPONSE_MS = 1_000;
 /** Head start of the current member over the others, so that the page does not switch without need. */
 const HEAD_START_MS = 200;
 
@@ -45,22 +45,22 @@ async function learn() {
 }
 
 /**
- * Returns the first member that answers and knows a leader. If none knows a leader, the first that answers.
+ * Returns the first member that responds and knows a leader. If none knows a leader, the first that responds.
  * @type {import("./live.js").Choose}
  */
 async function choose(over) {
   const done = new AbortController();
-  const until = AbortSignal.any([over, done.signal, AbortSignal.timeout(ANSWER_MS)]);
+  const until = AbortSignal.any([over, done.signal, AbortSignal.timeout(RESPONSE_MS)]);
   const present = endpoint.peek();
   const rest = [OWN, ...others.peek()].filter((it) => it.api !== present.api);
-  const answers = [present, ...rest].map((it, at) => answer(it, at ? HEAD_START_MS : 0, until));
-  const led = answers.map(async (it) => {
+  const responses = [present, ...rest].map((it, at) => response(it, at ? HEAD_START_MS : 0, until));
+  const led = responses.map(async (it) => {
     const found = await it;
     if (found.health.leader === null) throw new Error(`${found.endpoint.name} knows no leader`);
     return found;
   });
   try {
-    return await Promise.any(led).catch(() => Promise.any(answers));
+    return await Promise.any(led).catch(() => Promise.any(responses));
   } catch {
     return null;
   } finally {
@@ -69,7 +69,7 @@ async function choose(over) {
 }
 
 /** @param {Endpoint} endpoint @param {number} pause @param {AbortSignal} until */
-async function answer(endpoint, pause, until) {
+async function response(endpoint, pause, until) {
   if (pause) await new Promise((resolve) => setTimeout(resolve, pause));
   until.throwIfAborted();
   /** @type {import("./types.d.ts").Health} */

@@ -23,7 +23,7 @@ import { Failure, ask, read, target } from "./lib/stream.js";
  * @typedef {{name: string, url: string, api: string}} Endpoint
  */
 /**
- * Finds the member to continue with. Returns null if none answers.
+ * Finds the member to continue with. Returns null if none responds.
  * @typedef {(over: AbortSignal) => Promise<{endpoint: Endpoint, health: Health} | null>} Choose
  */
 
@@ -116,7 +116,7 @@ let stop = () => {};
 let leave = () => {};
 /** Until this is set, the page stays with its own member. @type {Choose | null} */
 let choose = null;
-/** Whether no member has answered since the last data. */
+/** Whether no member has responded since the last data. */
 let isCut = false;
 
 /** Sets the function that finds another member. @param {Choose} by */
@@ -209,7 +209,7 @@ async function follow(over) {
 
 /**
  * Continues with the member that `choose` finds.
- * @param {AbortSignal} over @returns {Promise<boolean>} false if none answers
+ * @param {AbortSignal} over @returns {Promise<boolean>} false if none responds
  */
 async function goOn(over) {
   if (!choose) return true;
@@ -285,9 +285,9 @@ async function poll(until) {
 async function askAll(until) {
   for (const topic of topics) {
     const rows = topic === "stores" || topic === "operators";
-    const answer = await ask(rows ? `${topic}?limit=${PAGE_ROWS}` : topic, until);
-    apply(topic, rows ? { ...answer, full: true } : answer);
-    for (let next = answer.next; rows && next;) {
+    const response = await ask(rows ? `${topic}?limit=${PAGE_ROWS}` : topic, until);
+    apply(topic, rows ? { ...response, full: true } : response);
+    for (let next = response.next; rows && next;) {
       const more = await ask(`${topic}?limit=${PAGE_ROWS}&cursor=${encodeURIComponent(next)}`, until);
       apply(topic, more);
       next = more.next;

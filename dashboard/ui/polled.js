@@ -10,7 +10,7 @@ const RETRY_MS = 2_000;
 
 /**
  * @template T
- * @typedef {{answer: import("./lib/dom.js").Signal<T | null>, error: import("./lib/dom.js").Signal<any>, again: () => Promise<void>}} Polled
+ * @typedef {{response: import("./lib/dom.js").Signal<T | null>, error: import("./lib/dom.js").Signal<any>, again: () => Promise<void>}} Polled
  */
 /**
  * `absent` is true if this server does not have such data at all.
@@ -24,7 +24,7 @@ const RETRY_MS = 2_000;
  * @param {number} pause @returns {Polled<any>}
  */
 export function polled(path, pause) {
-  const answer = signal(/** @type {any} */ (null));
+  const response = signal(/** @type {any} */ (null));
   const error = signal(/** @type {any} */ (null));
   /**
    * @type {AbortController | null} The running request. A newer one aborts it, so that its response cannot arrive late.
@@ -40,7 +40,7 @@ export function polled(path, pause) {
     try {
       const reply = await ask(asked, mine.signal);
       if (mine.signal.aborted) return;
-      answer.value = reply;
+      response.value = reply;
       error.value = null;
     } catch (failure) {
       if (mine.signal.aborted) return;
@@ -55,7 +55,7 @@ export function polled(path, pause) {
   // Follow the signals of the path instead of comparing its text, because a time in it differs with every request.
   effect(() => {
     path();
-    answer.value = error.value = null;
+    response.value = error.value = null;
   });
   // Ask immediately, also after a pause or a switch to another member.
   effect(() => void (endpoint.value, paused.value || again()));
@@ -65,7 +65,7 @@ export function polled(path, pause) {
     clearTimeout(retry);
     flight?.abort();
   });
-  return { answer, error, again };
+  return { response, error, again };
 }
 
 /**
@@ -94,6 +94,6 @@ export function recorded(path, pause) {
  * @param {Polled<unknown> & {absent?: () => boolean}} data
  */
 export const pending =
-  ({ answer, error, again, absent }) =>
+  ({ response, error, again, absent }) =>
   () =>
-    absent?.() ? "" : error.value ? trouble(error.value, again) : answer.value ? "" : skeleton();
+    absent?.() ? "" : error.value ? trouble(error.value, again) : response.value ? "" : skeleton();

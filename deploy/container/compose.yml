@@ -4,7 +4,7 @@
 # (The minimal image does as well: see the Containerfile.) The page is at http://127.0.0.1:2379/dashboard then.
 x-pd: &pd
   image: placement-driver:1.0.0
-  # Docker restarts a process after any exit code but 0, and cannot make exceptions. A process that ends with 78 (a folder of
+  # Docker restarts a process after any exit code but 0, and cannot make exceptions. A process that ends with 78 (a directory of
   # another group, a member that was removed) does so at each start, and is restarted for ever. `docker compose ps` and the log
   # show this.
   restart: on-failure

@@ -15,7 +15,7 @@ spec:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
 ---
-# For clients: any ready member answers for the group.
+# For clients: any ready member responds for the group.
 apiVersion: v1
 kind: Service
 metadata:
@@ -98,12 +98,12 @@ spec:
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
-          # The process answers while it waits for the other members or joins. The limit of 10 min allows for a slow volume.
+          # The process responds while it waits for the other members or joins. The limit of 10 min allows for a slow volume.
           startupProbe:
             httpGet: {path: /livez, port: client}
             periodSeconds: 5
             failureThreshold: 120
-          # Checks only that this process answers. Kubernetes must not kill a member because others have failed.
+          # Checks only that this process responds. Kubernetes must not kill a member because others have failed.
           livenessProbe:
             httpGet: {path: /livez, port: client}
             periodSeconds: 10

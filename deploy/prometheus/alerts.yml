@@ -25,14 +25,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: PD loses its majority if one more member fails
-          description: '{{ $value }} members answer, which is just a majority.'
+          description: '{{ $value }} members respond, which is just a majority.'
       - alert: PdMajorityLost
         expr: sum(up{job="pd"}) < floor(count(up{job="pd"}) / 2) + 1
         for: 15s
         labels: {severity: critical}
         annotations:
           summary: PD has lost its majority and cannot elect a leader
-          description: 'Only {{ $value }} of the members can be scraped. Start the others with their own data folders, or check their connection to Prometheus.'
+          description: 'Only {{ $value }} of the members can be scraped. Start the others with their own data directories, or check their connection to Prometheus.'
       - alert: PdLeadMoves
         expr: sum(changes(etcd_server_is_leader{job="pd"}[15m])) > 4
         labels: {severity: warning}

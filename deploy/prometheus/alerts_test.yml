@@ -57,7 +57,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: PD loses its majority if one more member fails
-              description: 2 members answer, which is just a majority.
+              description: 2 members respond, which is just a majority.
       - {eval_time: 5m, alertname: PdMajorityLost, exp_alerts: []}
 
   # One of three members is left. Only the alert for a lost majority fires.
@@ -75,7 +75,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: PD has lost its majority and cannot elect a leader
-              description: 'Only 1 of the members can be scraped. Start the others with their own data folders, or check their connection to Prometheus.'
+              description: 'Only 1 of the members can be scraped. Start the others with their own data directories, or check their connection to Prometheus.'
 
   # Everything lies just below the limits (65 ms to 128 ms; 33 ms to 64 ms): nothing fires.
   - interval: 15s

@@ -1,4 +1,4 @@
-// Requests to the server: single answers, and the stream of changes. The stream uses `fetch`, because an EventSource
+// Requests to the server: single responses, and the stream of changes. The stream uses `fetch`, because an EventSource
 // cannot send a token.
 
 /**
@@ -7,16 +7,16 @@
  */
 export const target = { api: globalThis.document?.documentElement.dataset.api || "pd/api/v2/" };
 /**
- * Timeout for an answer, and for the next byte of a stream. The server sends a comment every 10 s, so a longer silence
+ * Timeout for a response, and for the next byte of a stream. The server sends a comment every 10 s, so a longer silence
  * means that the connection is dead.
  */
 const SILENCE_MS = 25_000;
-/** The text for requests that only a leader can answer, while there is none. */
+/** The text for requests that only a leader can serve, while there is none. */
 const NO_LEADER = "Only a leader has this data, and there is none at the moment. The page keeps trying.";
 /** Longest line of a stream, in characters. A longer one cannot come from our server. */
 const LINE_MAX = 8 * 1024 * 1024;
 
-/** The error of a failed request. Status 0 means that there was no answer. */
+/** The error of a failed request. Status 0 means that there was no response. */
 export class Failure extends Error {
   /** @param {string} path @param {string} text @param {{status?: number, code?: string, request?: string | null}} details */
   constructor(path, text, { status = 0, code = "", request = null } = {}) {
@@ -57,7 +57,7 @@ export class Decoder {
 }
 
 /**
- * Sends `GET path` and returns the answer.
+ * Sends `GET path` and returns the response.
  * @param {string} path below the v2 API @param {AbortSignal} [stop] @param {string} [api] @returns {Promise<any>}
  */
 export const ask = (path, stop, api) => withTimeout(path, stop, async (signal) => (await reach(path, signal, api)).json());
@@ -90,7 +90,7 @@ async function reach(path, signal, api = target.api) {
   try {
     ({ code = "", message = message } = JSON.parse(text) ?? {});
   } catch {
-    // The answer is plain text. Show it without the error code that tools of tikv/pd look for.
+    // The response is plain text. Show it without the error code that tools of tikv/pd look for.
     code = /\[PD:[^\]]*:(\w+)\]/.exec(message)?.[1] ?? "";
     if (code === "ErrRedirectNoLeader") message = NO_LEADER;
   }

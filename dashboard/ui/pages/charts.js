@@ -23,10 +23,10 @@ export function storeCharts(id) {
   // A member of an older version rejects the parameter.
   const absent = () => data.error.value?.details?.status === 400;
   const charts = OF_A_STORE.map(([title, names]) => () => {
-    const figures = data.answer.value?.figures.filter((it) => names.includes(it.name)) ?? [];
-    if (!data.answer.value || !figures.length) return "";
+    const figures = data.response.value?.figures.filter((it) => names.includes(it.name)) ?? [];
+    if (!data.response.value || !figures.length) return "";
     const lines = figures.map((it) => ({ label: it.label, values: it.series ?? [] }));
-    return chart({ title, unit: figures[0].unit, lines, lastMs: data.answer.value.as_of_ms, stepMs: figures[0].step_ms });
+    return chart({ title, unit: figures[0].unit, lines, lastMs: data.response.value.as_of_ms, stepMs: figures[0].step_ms });
   });
   const box = panel("History", pending({ ...data, absent }), h("div", { class: "charts" }, ...charts));
   effect(() => (box.hidden = absent()));
@@ -44,7 +44,7 @@ export function regionCharts(region) {
     const path = () => range.value && `heat?measure=${measure}&since_ms=${Math.round(now.peek() - REGION_SPAN_MS)}&${range.value}`;
     /** @type {import("../polled.js").Optional<import("../types.d.ts").HeatMap>} */
     const data = recorded(path, AGAIN_MS.region);
-    return { data, draw: () => (data.answer.value ? heatChart(title, data.answer.value) : "") };
+    return { data, draw: () => (data.response.value ? heatChart(title, data.response.value) : "") };
   });
   const box = panel(
     "History",

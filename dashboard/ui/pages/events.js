@@ -27,7 +27,7 @@ export function page(place, wrong) {
   const store = given !== null && /^\d{1,19}$/.test(given) ? given : null;
   if (given !== null && !store) wrong(`store=${given} is not a number`);
   const data = recentEvents(SPANS_MS[span], { ...(operators === "hidden" && { operators: "0" }), ...(store && { store }) });
-  const all = () => data.answer.value?.events ?? [];
+  const all = () => data.response.value?.events ?? [];
   const size = signal(WINDOW);
   const here = (/** @type {Record<string, string | null>} */ changes) => format(withParameters(place, changes));
   const controls = h(
@@ -38,13 +38,13 @@ export function page(place, wrong) {
     store && h("span", null, `Only store ${store}. `, h("a", { href: here({ store: null }) }, "Show all events")),
   );
   const chart = () => {
-    const list = data.answer.value;
+    const list = data.response.value;
     if (!list) return "";
     const checks = store ? [] : (health.peek()?.checks ?? []);
     return [timeline(list.events, fitted(list, SPANS_MS[span]), checks, store !== null), h("p", { class: "explained" }, timelineLegend())];
   };
   const note = () => {
-    const list = data.answer.value;
+    const list = data.response.value;
     if (data.absent()) return empty("This server records no events, because it is a shadow or runs an older version.");
     // At its limit, the server drops the sums of operators first.
     const sum = list?.events.find((it) => it.kind === "operators");

@@ -39,7 +39,7 @@ export function cell(shown, cursor) {
     const at = cursor.peek();
     if (!now || at < 0) return;
     const list = await inRange(now.keys[at], now.keys[at + 1]).catch((error) => trouble(error, open));
-    // The user may have selected another cell while the answer was on its way.
+    // The user may have selected another cell while the response was on its way.
     if (name(now, at) === name(shown.peek(), cursor.peek())) regions.value = { cell: name(now, at), list };
   };
   const example = () => shown.value?.trouble[cursor.value]?.example;
@@ -84,8 +84,8 @@ function words(map, at) {
 async function inRange(start, end) {
   const query = new URLSearchParams({ key: start, end_key: end, format: "hex", limit: String(REGIONS_SHOWN) });
   /** @type {{regions: {id: number, start_key: string, end_key: string, leader?: {store_id?: number}}[] | null}} */
-  const answer = await ask(`${V1}regions/key?${query}`);
-  const regions = answer.regions ?? [];
+  const response = await ask(`${V1}regions/key?${query}`);
+  const regions = response.regions ?? [];
   const texts = await decoded(regions[0]?.start_key ?? start, regions.at(-1)?.end_key ?? end);
   const rows = regions.map(({ id, start_key, end_key, leader }) =>
     h(

@@ -25,7 +25,7 @@ export function findTable(place, name) {
   const instead = (/** @type {Record<string, string>} */ changes) => format(withParameters(place, { table: null, else: null, ...changes }));
   const asKey = instead({ key: keyHex(name) });
   effect(() => {
-    const found = table.answer.value;
+    const found = table.response.value;
     // Replace the address, so that the browser's back button does not return to this lookup.
     if (found) location.replace(instead({ start: found.start_hex, end: found.end_hex }));
     else if (table.absent() && place.parameters.get("else") === "key") location.replace(asKey);

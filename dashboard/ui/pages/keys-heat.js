@@ -44,21 +44,21 @@ export function heat(measure, spanMs, range, controls, go) {
   const since = () => String(Math.round(Math.max(now.peek() - spanMs, begun.value?.range === range.value ? begun.value.ms : 0)));
   /** @type {import("../polled.js").Optional<import("../types.d.ts").HeatMap>} */
   const data = recorded(() => `heat?${new URLSearchParams({ measure, since_ms: since(), ...range.value })}`, AGAIN_MS);
-  const shown = computed(() => (data.answer.value?.cells.max ? folded(cropped(grid(data.answer.value))) : null));
+  const shown = computed(() => (data.response.value?.cells.max ? folded(cropped(grid(data.response.value))) : null));
   effect(() => {
     const map = shown.value?.map;
     if (map && map.step_ms > AGAIN_MS && map.columns < COARSE_COLUMNS && begun.peek()?.range !== range.peek())
       begun.value = { range: range.peek(), ms: map.start_ms };
   });
   const none = () =>
-    data.answer.value && !shown.value
+    data.response.value && !shown.value
       ? empty(`No load was recorded for these keys in the last ${span(spanMs)}. The leader records it once a minute.`)
       : "";
   const absent = () =>
     data.absent() ? empty("This server has no history of load, because it is a shadow or the leader runs an older version.") : "";
-  const content = h("div", { class: "heat-box", hidden: data.absent }, pending(data), none, headline(data.answer), chart(shown, spanMs, go));
+  const content = h("div", { class: "heat-box", hidden: data.absent }, pending(data), none, headline(data.response), chart(shown, spanMs, go));
   effect(() => (controls.hidden = data.absent()));
-  return [withTools(panel("Load over time", absent, content), controls), hottest(data.answer)];
+  return [withTools(panel("Load over time", absent, content), controls), hottest(data.response)];
 }
 
 /**
@@ -102,7 +102,7 @@ function chart(shown, spanMs, go) {
   });
   const times = of(({ map }) => {
     const period = { from: map.start_ms, to: map.start_ms + map.columns * map.step_ms };
-    return timeline(events.answer.value?.events ?? [], period, health.peek()?.checks ?? []);
+    return timeline(events.response.value?.events ?? [], period, health.peek()?.checks ?? []);
   });
   const text = of((it) => {
     const cell = selected();

@@ -73,7 +73,7 @@ export function page(place, wrong) {
   if (kept?.key === `${range.peek().start} ${range.peek().end} ${by}`) show(kept.map);
 
   /**
-   * @type {AbortController | null} The running request. A newer one aborts it, so that its answer cannot arrive late.
+   * @type {AbortController | null} The running request. A newer one aborts it, so that its response cannot arrive late.
    */
   let flight = null;
   /** The member that was asked last. @type {import("../live.js").Endpoint | null} */

@@ -14,7 +14,7 @@ const EVENTS_SHOWN = 5;
 export function section() {
   const data = recentEvents(DAY_MS);
   const chart = () => {
-    const [list, checks] = [data.answer.value, health.peek()?.checks ?? []];
+    const [list, checks] = [data.response.value, health.peek()?.checks ?? []];
     if (!list) return "";
     if (!list.events.length && !checks.length) return empty("No events in the last 24 hours.");
     return [
@@ -23,7 +23,7 @@ export function section() {
       list.more && empty(`There are too many events, so those before ${stamp(list.events[0]?.at_ms)} are left out.`),
     ];
   };
-  const box = panel("Recent events", pending(data), chart, eventList(() => data.answer.value?.events.slice(-EVENTS_SHOWN) ?? []));
+  const box = panel("Recent events", pending(data), chart, eventList(() => data.response.value?.events.slice(-EVENTS_SHOWN) ?? []));
   effect(() => (box.hidden = data.absent()));
   return withTools(box, h("a", { href: "#/events" }, "All events"));
 }

@@ -21,14 +21,14 @@ export function section() {
   const [writes, reads] = ["write", "read"].map((measure) =>
     recorded(() => `heat?${new URLSearchParams({ measure, since_ms: String(Math.round(now.peek() - SPAN_MS)) })}`, AGAIN_MS),
   );
-  const regions = () => [writes, reads].flatMap((it) => it.answer.value?.hottest ?? []);
+  const regions = () => [writes, reads].flatMap((it) => it.response.value?.hottest ?? []);
   const title = () => (regions().length && !regions().some((it) => it.table) ? "Hottest Regions" : "Hottest tables");
   const note = () => {
     if (regions().length) return h("p", { class: "explained" }, "Peak load per Region in the last 15 min");
-    return writes.answer.value && reads.answer.value ? empty("No load in the last 15 min.") : "";
+    return writes.response.value && reads.response.value ? empty("No load in the last 15 min.") : "";
   };
   const waiting = () => pending(writes)() || pending(reads)();
-  const box = panel(title, waiting, () => ranking("Writes", writes.answer.value), () => ranking("Reads", reads.answer.value), note);
+  const box = panel(title, waiting, () => ranking("Writes", writes.response.value), () => ranking("Reads", reads.response.value), note);
   effect(() => (box.hidden = writes.absent()));
   return withTools(box, h("a", { href: "#/keys" }, "Heat map"));
 }

@@ -33,69 +33,69 @@ export function page(place, wrong) {
   if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is not a Region ID, because IDs are numbers.`)];
   const question = asked("region", place.argument);
   return [
-    h("p", { class: "subtitle" }, () => question.answer.value?.region?.keys_text),
+    h("p", { class: "subtitle" }, () => question.response.value?.region?.keys_text),
     h(
       "div",
       { class: "columns" },
-      h("div", null, whyPanel(question, place.parameters.has("why")), replicas(question), regionCharts(() => question.answer.value?.region), operator(question), whyNot(place, wrong)),
+      h("div", null, whyPanel(question, place.parameters.has("why")), replicas(question), regionCharts(() => question.response.value?.region), operator(question), whyNot(place, wrong)),
       h("div", null, facts(question), commands(place.argument)),
     ),
   ];
 }
 
 /**
- * A panel that is hidden until there is an answer, because a heading without content says nothing.
- * @param {ReturnType<typeof asked>["answer"]} answer @param {string} name
+ * A panel that is hidden until there is a response, because a heading without content says nothing.
+ * @param {ReturnType<typeof asked>["response"]} response @param {string} name
  * @param {...import("../lib/dom.js").Child} content
  */
-function answeredPanel(answer, name, ...content) {
+function loadedPanel(response, name, ...content) {
   const box = panel(name, ...content);
-  effect(() => (box.hidden = answer.value === null));
+  effect(() => (box.hidden = response.value === null));
   return box;
 }
 
 /** @param {ReturnType<typeof asked>} question */
-function facts({ answer }) {
+function facts({ response }) {
   // Each fact is updated separately. A heartbeat changes only some of them, and links keep the focus.
   const of = (/** @type {(it: WhyRegion) => import("../lib/dom.js").Content | Node[]} */ read) => () => {
-    const region = answer.value?.region;
+    const region = response.value?.region;
     return region ? read(region) : "";
   };
   const map = of((it) => `#/keys?${new URLSearchParams({ start: it.start_hex, end: it.end_hex })}`);
   const list = h(
     "dl",
-    { class: "terms", hidden: () => !answer.value?.region },
+    { class: "terms", hidden: () => !response.value?.region },
     fact("Load", of((it) => loadText(it.load))),
     fact("Epoch", of((it) => `version ${it.version} · conf_ver ${it.conf_ver}`)),
     fact(
       "Majority",
       state(
-        () => (answer.value?.region?.available === false ? "unavailable" : "alive"),
-        () => (answer.value?.region?.available === false ? "unavailable" : "ok"),
+        () => (response.value?.region?.available === false ? "unavailable" : "alive"),
+        () => (response.value?.region?.available === false ? "unavailable" : "ok"),
       ),
     ),
     fact("Leader", of((it) => (it.leader === null ? "not known" : storeLink(it.leader)))),
     fact("Size", of((it) => `${bytes(it.bytes)} · ${count(it.keys)} keys`)),
-    fact("Last seen", ago(() => answer.value?.region?.heard_ms)),
+    fact("Last seen", ago(() => response.value?.region?.heard_ms)),
     fact("Key space", h("a", { href: map }, "show its range")),
     fact("Start key", h("code", null, of((it) => it.start_hex || key("")))),
     fact("End key", h("code", null, of((it) => it.end_hex || key("", "end")))),
   );
   const none = () =>
-    answer.value?.region
+    response.value?.region
       ? ""
       : empty("This Region is unknown, because it has not reported since the current PD leader was elected.");
-  return answeredPanel(answer, "Details", none, list);
+  return loadedPanel(response, "Details", none, list);
 }
 
 /** @param {ReturnType<typeof asked>} question */
-function replicas({ answer }) {
-  const region = () => answer.value?.region ?? null;
+function replicas({ response }) {
+  const region = () => response.value?.region ?? null;
   const list = h("ul", { class: "replicas" });
   each(
     list,
     () => region()?.peers ?? [],
-    // An incomplete answer may lack the ID.
+    // An incomplete response may lack the ID.
     (peer) => `${peer.id} ${peer.store}`,
     (item) => replica(item, () => region()?.leader),
   );
@@ -103,7 +103,7 @@ function replicas({ answer }) {
     const it = region();
     return it ? `${some(it.wanted, "voter")} wanted${open(it.open)}` : "";
   };
-  return withTools(answeredPanel(answer, "Replicas", list), h("span", { class: "quiet" }, wanted));
+  return withTools(loadedPanel(response, "Replicas", list), h("span", { class: "quiet" }, wanted));
 }
 
 /** @param {import("../lib/dom.js").Signal<import("../types.d.ts").WhyPeer>} item @param {() => number | null | undefined} leader */
@@ -132,7 +132,7 @@ function replica(item, leader) {
 const open = (places) => (places ? `, ${some(places, "replica")} missing` : "");
 
 /**
- * Explains why a certain store gets no replica of the Region. The planner's own filters give the answer.
+ * Explains why a certain store gets no replica of the Region. The planner's own filters give the response.
  * @param {Place} place @param {(text: string) => void} wrong
  */
 function whyNot(place, wrong) {
@@ -162,20 +162,20 @@ function whyNot(place, wrong) {
 
 /** @param {ReturnType<typeof asked>} question @param {Place} place @param {string} store */
 function notThere(question, place, store) {
-  const { answer } = question;
+  const { response } = question;
   return [
     h("div", null, pending(question)),
-    h("p", { class: "summary", id: "why-not-summary", role: "status" }, () => answer.value?.summary ?? ""),
-    reasons(() => answer.value?.lines ?? []),
+    h("p", { class: "summary", id: "why-not-summary", role: "status" }, () => response.value?.summary ?? ""),
+    reasons(() => response.value?.lines ?? []),
     h("div", { class: "next" }, command(`pd-ctl why region ${place.argument} --store ${store}`)),
   ];
 }
 
 /** @param {ReturnType<typeof asked>} question */
-function operator({ answer }) {
-  return answeredPanel(answer, "Operator", () => {
-    const it = answer.value?.operator;
-    if (!answer.value) return "";
+function operator({ response }) {
+  return loadedPanel(response, "Operator", () => {
+    const it = response.value?.operator;
+    if (!response.value) return "";
     if (!it) return empty("No operator is running on this Region.");
     return h(
       "div",

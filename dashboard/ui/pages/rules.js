@@ -22,15 +22,15 @@ export function page(place) {
   const name = place.parameters.get("name") ?? "";
   /** @type {import("../polled.js").Optional<RuleList>} */
   const data = optional(() => `rules?${new URLSearchParams({ name })}`, AGAIN_MS);
-  const rows = () => data.answer.value?.rows ?? [];
+  const rows = () => data.response.value?.rows ?? [];
   const body = h("tbody", null);
-  each(body, rows, (it) => it.name, (item) => row(item, () => data.answer.value?.learning ?? false));
+  each(body, rows, (it) => it.name, (item) => row(item, () => data.response.value?.learning ?? false));
   const status = () => {
     if (data.absent()) return empty("This member runs an older version, which cannot list the rules here.");
     if (health.value?.bootstrapped === false) return empty("Rules apply once the first store has started.");
     return pending(data)();
   };
-  const total = () => (data.answer.value ? [summary(data.answer.value, name), " Checked ", ago(() => data.answer.value?.as_of_ms), "."] : "");
+  const total = () => (data.response.value ? [summary(data.response.value, name), " Checked ", ago(() => data.response.value?.as_of_ms), "."] : "");
   return [
     filter(place, name),
     panel(

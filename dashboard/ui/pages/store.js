@@ -79,8 +79,8 @@ function several({ argument: selector, parameters }) {
 }
 
 /** @param {ReturnType<typeof asked>} question @param {string} all the address with more events */
-function events({ answer }, all) {
-  const read = () => answer.value?.events ?? [];
+function events({ response }, all) {
+  const read = () => response.value?.events ?? [];
   const box = panel("Recent events", eventList(read));
   effect(() => (box.hidden = read().length === 0));
   return withTools(box, h("a", { href: all }, "Last 7 days"));
@@ -128,16 +128,16 @@ function facts(id, store) {
 function loss(title, selector) {
   /** @type {import("../polled.js").Polled<StoreLoss>} */
   const data = polled(() => `loss/store/${encodeURIComponent(selector)}`, LOSS_AGAIN_MS);
-  const { answer } = data;
+  const { response } = data;
   const number = (/** @type {"regions" | "lost" | "on_one_replica" | "without_majority"} */ name) => () =>
-    count(answer.value?.[name]);
+    count(response.value?.[name]);
   const box = panel(
     title,
     pending(data),
-    h("p", { class: "summary" }, () => answer.value?.summary ?? ""),
+    h("p", { class: "summary" }, () => response.value?.summary ?? ""),
     h(
       "dl",
-      { class: "tally", hidden: () => answer.value === null, "data-loss": selector },
+      { class: "tally", hidden: () => response.value === null, "data-loss": selector },
       fact("Lost", number("lost")),
       fact("On one replica", number("on_one_replica")),
       fact("Without a majority", number("without_majority")),
@@ -146,10 +146,10 @@ function loss(title, selector) {
     h(
       "p",
       { class: "subjects" },
-      subjects(() => (answer.value?.named ?? []).map((region) => ({ region }))),
+      subjects(() => (response.value?.named ?? []).map((region) => ({ region }))),
     ),
   );
-  return withTools(box, h("span", { class: "quiet" }, () => (answer.value ? ["counted ", ago(() => answer.value?.as_of_ms)] : "")));
+  return withTools(box, h("span", { class: "quiet" }, () => (response.value ? ["counted ", ago(() => response.value?.as_of_ms)] : "")));
 }
 
 /** @param {number} id */

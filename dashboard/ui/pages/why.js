@@ -8,11 +8,11 @@ import { pending, polled } from "../polled.js";
 /** @typedef {import("../types.d.ts").Why} Why */
 /** @typedef {import("../types.d.ts").Reason} Reason */
 
-/** How often an open page updates the answer. */
+/** How often an open page updates the response. */
 const AGAIN_MS = 5_000;
 
 /**
- * The answer to "why", which is updated while the page is open. With `store`, the answer says why that store gets no
+ * The response to "why", which is updated while the page is open. With `store`, the response says why that store gets no
  * replica of the Region.
  * @param {"region" | "store"} kind @param {string} id or a selector of stores
  * @returns {import("../polled.js").Polled<Why>}
@@ -28,31 +28,31 @@ export const loadText = (load) =>
 
 /** @param {ReturnType<typeof asked>} question @param {boolean} focus whether the address asks for it */
 export function whyPanel(question, focus) {
-  const { answer } = question;
+  const { response } = question;
   const heading = h(
     "p",
     { class: "summary", id: "why-summary", tabindex: "-1", "data-why-here": "#why-summary" },
     // The part before the first colon is the verdict.
-    h("b", null, () => answer.value?.summary.split(": ")[0]),
-    () => answer.value?.summary.match(/: .*/s)?.[0],
+    h("b", null, () => response.value?.summary.split(": ")[0]),
+    () => response.value?.summary.match(/: .*/s)?.[0],
   );
   if (focus) queueMicrotask(() => setTimeout(() => heading.focus()));
   const box = panel(
     "What PD sees",
     pending(question),
     heading,
-    reasons(() => answer.value?.lines ?? []),
+    reasons(() => response.value?.lines ?? []),
     () =>
-      answer.value && !answer.value.healthy && !answer.value.lines.length ? empty("The planner gives no reason.") : "",
+      response.value && !response.value.healthy && !response.value.lines.length ? empty("The planner gives no reason.") : "",
     h(
       "details",
-      { hidden: () => !answer.value?.kept.length },
-      h("summary", null, () => some(answer.value?.kept.length, "earlier reason")),
-      reasons(() => answer.value?.kept ?? []),
+      { hidden: () => !response.value?.kept.length },
+      h("summary", null, () => some(response.value?.kept.length, "earlier reason")),
+      reasons(() => response.value?.kept ?? []),
     ),
-    h("div", { class: "next" }, () => (answer.value?.next ?? []).map(command)),
+    h("div", { class: "next" }, () => (response.value?.next ?? []).map(command)),
   );
-  return withTools(box, h("span", { class: "quiet" }, () => (answer.value ? ["asked ", ago(() => answer.value?.as_of_ms)] : "")));
+  return withTools(box, h("span", { class: "quiet" }, () => (response.value ? ["asked ", ago(() => response.value?.as_of_ms)] : "")));
 }
 
 /**

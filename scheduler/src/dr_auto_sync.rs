@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_data_centre_is_left_behind_and_caught_up_with() {
+    fn a_lost_data_centre_survives_behind_and_caught_up_with() {
         let (whole, lost) = (view(&[1, 2], &[3]), view(&[1, 2], &[]));
         assert_eq!(DrState::Sync.next(&whole), None);
         assert_eq!(DrState::Sync.next(&lost), Some(DrState::AsyncWait));

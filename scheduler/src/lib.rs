@@ -61,7 +61,7 @@ pub use forecast::{
     StoreLoad, UnplacedRegion,
 };
 pub use heat::HotPeer;
-pub use index::{RegionReader, RegionRef, RegionSummaries, ReplicaRules, ScannedRegions, Sieve};
+pub use index::{RangeFilter, RegionReader, RegionRef, RegionSummaries, ReplicaRules, ScannedRegions};
 pub use last_hour::LastHour;
 pub use model::{
     DownPeer, Flow, LimitKind, Load, LoadKind, LoadMeasure, NodeState, OnRecord, OperatorId, Peer, PeerId,

@@ -36,11 +36,11 @@ impl RegionIndex {
     /// changed.
     pub fn put(&mut self, now: Time, report: &RegionReport) -> Result<(), Refusal> {
         check(report)?;
-        let print = fingerprint(report);
-        let known = self.0.find(report.meta.id).filter(|slot| self.0.is_known(*slot, print, report.term));
+        let hash = fingerprint(report);
+        let known = self.0.find(report.meta.id).filter(|slot| self.0.is_known(*slot, hash, report.term));
         match known {
             Some(slot) => self.0.put_counters(slot, report, now),
-            None => drop(self.0.put(report, print, now)?),
+            None => drop(self.0.put(report, hash, now)?),
         }
         // Only a planner has more data about the Regions that were replaced, so nothing is left to clean up.
         self.0.take_dropped();

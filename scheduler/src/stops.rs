@@ -102,15 +102,15 @@ impl StopInput {
         };
         let (mut verdict, mut all_limits) = (StopVerdict::default(), BTreeSet::new());
         self.reader.walk(b"", b"", |walked| {
-            let (page, names) = (&walked.page, self.reader.store_names());
+            let (page, store_ids) = (&walked.page, self.reader.store_ids());
             let is_chosen =
-                |slot: &StoreSlot| names.get(usize::from(slot.0)).is_some_and(|id| stores.contains(id));
+                |slot: &StoreSlot| store_ids.get(usize::from(slot.0)).is_some_and(|id| stores.contains(id));
             for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
                 verdict.unknown += u64::from(self.is_unknown(page, at));
                 if entry.is_hole() || !page.stores(at).iter().any(is_chosen) {
                     continue;
                 }
-                let mut peers: Vec<Peer> = page.peers(at, &names).collect();
+                let mut peers: Vec<Peer> = page.peers(at, &store_ids).collect();
                 let mut of_region = limits(&peers, stores, absence);
                 if let Some(step) = self.steps.get(&entry.id) {
                     step.change_roles(&mut peers);
@@ -140,7 +140,8 @@ impl StopInput {
     /// A Region that stays silent for longer than all others need to report is idle, so none of its replicas is catching up.
     fn is_unknown(&self, page: &Page, at: usize) -> bool {
         let entry = &page.entries()[at];
-        let is_unheard = || self.reader.read_line(entry.slot, |line| line.was_heard_before(self.began));
+        let is_unheard =
+            || self.reader.read_counters(entry.slot, |counters| counters.was_heard_before(self.began));
         entry.is_hole() || self.now.ms_since(self.began) < REGIONS_REPORT_MS && is_unheard() == Some(true)
     }
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::fill::{real, signed};
-use super::judge::ENTER_PER_MILLE;
+use super::worth::ENTER_PER_MILLE;
 use crate::cluster::Cluster;
 use crate::model::StoreId;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::bins::Bin;
 use super::fill::{CANDIDATES_MAX, Fill, Move, leads, signed, unsigned};
-use super::judge::beyond_band;
+use super::worth::beyond_band;
 use super::{TableSpread, Targets};
 use crate::cluster::{Cluster, Counted, Merit};
 use crate::index::{ListRole, Slot};
@@ -94,7 +94,7 @@ impl Exchange<'_> {
     fn possible(&self, slot: Slot, from: StoreId, to: StoreId) -> Option<(Slot, Move, Merit)> {
         let (fill, cluster) = (&self.fill, self.fill.cluster);
         let (role, bin) = (cluster.index.role_on(slot, from)?, self.bins.get(&to)?);
-        let mut wanted = Move::new(cluster.index.line(slot).id(), from, to, cluster.weight_kib(slot));
+        let mut wanted = Move::new(cluster.index.counters(slot).id(), from, to, cluster.weight_kib(slot));
         let is_allowed = role != ListRole::Witness
             && cluster.index.role_on(slot, to).is_none()
             && cluster.has_room(cluster.stores.get(to)?, unsigned(bin.load - bin.before) + wanted.weight_kib)

@@ -8,8 +8,8 @@ use smallvec::SmallVec;
 
 use super::Targets;
 use super::bins::{Bin, Bins, Scales};
-use super::judge::{SizeChange, beyond_band, is_worth};
 use super::merit::PlannedEffects;
+use super::worth::{SizeChange, beyond_band, is_worth};
 use crate::cluster::{Cluster, Merit, check_move, comes_nearer};
 use crate::index::{ListRole, RoleList, Slot, StoreSlot, flag, scattered};
 use crate::model::{RegionId, StoreId, Time};
@@ -300,7 +300,7 @@ impl<'a> Fill<'a> {
             };
             let Some(other) = others.find(fits) else { continue };
             let chosen =
-                Move { region: index.line(other).id(), weight_kib: index.weight_kib(other), ..first };
+                Move { region: index.counters(other).id(), weight_kib: index.weight_kib(other), ..first };
             let merits =
                 self.merits(other, &chosen).filter(|merits| best.is_none_or(|(best, _)| *merits < best));
             best = merits.map(|merits| (merits, (other, chosen))).or(best);
@@ -338,10 +338,10 @@ impl<'a> Fill<'a> {
     /// True when the Region may move and is not larger than `bound`.
     pub(super) fn fits(&self, slot: Slot, bound: i64) -> bool {
         let index = &self.cluster.index;
-        let line = index.line(slot);
-        let busy = line.has(flag::UNHEALTHY_PEERS | flag::OPERATOR);
+        let counters = index.counters(slot);
+        let busy = counters.has(flag::UNHEALTHY_PEERS | flag::OPERATOR);
         !busy && signed(index.weight_kib(slot)) <= bound && {
-            let id = line.id();
+            let id = counters.id();
             // An unhealthy Region is repaired first.
             !self.cluster.awaits_repair(id)
                 && !self.cluster.scattered.holds(id, self.now)
@@ -373,7 +373,7 @@ impl<'a> Fill<'a> {
         let off = |b: &Bin| (real(b.count) - scales.count) / scales.count - real(b.excess()) / scales.load;
         let from = change * change - 2.0 * off(source) * change;
         let to = change * change + 2.0 * off(sink) * change;
-        let chosen = Move::new(index.line(slot).id(), source.store, sink.store, unsigned(weight));
+        let chosen = Move::new(index.counters(slot).id(), source.store, sink.store, unsigned(weight));
         Some((COUNT_WEIGHT * (from + to), sink.excess(), chosen))
     }
 
@@ -397,7 +397,7 @@ impl<'a> Fill<'a> {
         let mut of_old = list.rules.iter().filter(|rule| rule.allows(old));
         // If no repair is possible, a replica may stand in for another rule that no store matches. It cannot move then.
         let has_place = |rule: &ResolvedRule| {
-            !self.cluster.unhealthy.is_stuck(index.line(slot).id())
+            !self.cluster.unhealthy.is_stuck(index.counters(slot).id())
                 || holders().filter(|store| rule.allows(*store)).count() <= rule.count
         };
         if let (Some(rule), None, false) = (of_old.next(), of_old.next(), list.mixes_locations)
@@ -416,7 +416,7 @@ impl<'a> Fill<'a> {
         if !rules.are_written() {
             return rules.configured();
         }
-        let (no, mut lists) = (index.line(slot).page(), self.lists.borrow_mut());
+        let (no, mut lists) = (index.counters(slot).page(), self.lists.borrow_mut());
         if lists.len() <= no.0 as usize {
             lists.resize(no.0 as usize + 1, OnceCell::new());
         }

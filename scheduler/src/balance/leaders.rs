@@ -100,7 +100,7 @@ pub(crate) fn plan_table_leaders(
     let mut pairs: Vec<[Transfer; 2]> = Vec::new();
     let index = &cluster.index;
     let transfer = |slot: Slot, from, to, pairs: &[[Transfer; 2]]| {
-        let (region, of_load) = (index.line(slot).id(), merits(cluster, slot, from, to).0);
+        let (region, of_load) = (index.counters(slot).id(), merits(cluster, slot, from, to).0);
         let is_possible = index.role_on(slot, to) == Some(ListRole::Follower)
             && is_free(cluster, slot, now)
             && cluster.stores.get(from).is_some_and(|store| may_give_leader(cluster, store).is_ok())
@@ -247,7 +247,7 @@ impl Search<'_> {
         let mut has_best = false;
         let mut makeshifts: BTreeMap<StoreId, RegionId> = BTreeMap::new();
         for slot in lists.role(ListRole::Leader).sample(self.cluster.rotation) {
-            let region = index.line(slot).id();
+            let region = index.counters(slot).id();
             if self.planned.regions.contains(&region) || !is_free(self.cluster, slot, self.now) {
                 continue;
             }
@@ -290,9 +290,9 @@ fn fits(cluster: &Cluster, region: &RegionView, store: StoreId, now: Time) -> bo
 }
 
 fn is_free(cluster: &Cluster, slot: Slot, now: Time) -> bool {
-    let line = cluster.index.line(slot);
-    let id = line.id();
-    !line.has(flag::UNHEALTHY_PEERS | flag::OPERATOR)
+    let counters = cluster.index.counters(slot);
+    let id = counters.id();
+    !counters.has(flag::UNHEALTHY_PEERS | flag::OPERATOR)
         && !cluster.awaits_repair(id)
         && !cluster.scattered.holds(id, now)
         && cluster.check_balance(slot).is_ok()

@@ -6,7 +6,7 @@
 //! 2. `fill` moves Regions from stores above their target to stores below it. No move overshoots a target. `bins` has the
 //!    sizes of the stores meanwhile.
 //! 3. `polish` adds moves that overshoot a target but bring both stores closer to theirs.
-//! 4. `judge` drops the plan if it gains too little for the bytes that it moves.
+//! 4. `worth` drops the plan if it gains too little for the bytes that it moves.
 //!
 //! Leaders: `leaders` transfers one leadership at a time while two stores differ by two or more. If no Region has
 //! voters on both stores, it uses a chain of transfers over other stores.
@@ -18,13 +18,13 @@ mod bins;
 mod contents;
 mod exchange;
 mod fill;
-mod judge;
 mod leaders;
 mod merit;
 mod polish;
 mod tables;
 mod targets;
 mod water_filling;
+mod worth;
 
 pub(crate) use exchange::plan_tables;
 pub(crate) use fill::{Move, PlanSize, leads, plan_sizes};

@@ -60,7 +60,8 @@ impl Fill<'_> {
                 && self.keeps_apart(*s, self.rules_of(*s), source.store, sink.store)
         });
         let scored = legal.filter_map(|slot| {
-            let wanted = Move::new(index.line(slot).id(), source.store, sink.store, index.weight_kib(slot));
+            let wanted =
+                Move::new(index.counters(slot).id(), source.store, sink.store, index.weight_kib(slot));
             let weight = signed(wanted.weight_kib);
             // How much the sum of the squared deviations falls, divided by the cost of the move.
             let fall = real(weight) * real(gap - weight) / (real(weight) + MOVE_COST_KIB);

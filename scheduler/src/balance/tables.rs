@@ -17,7 +17,7 @@ const SKEWED_DEVIATIONS: f64 = 5.0;
 const TIFLASH_SKEWED_PART: f64 = 0.2;
 /// A skewed table is spread until each store is this close to its share.
 const EVEN_PART: f64 = 0.1;
-/// Per plan: the counts that are judged, and the Regions and changes of one table.
+/// Per plan: the counts that are checked, and the Regions and changes of one table.
 const COUNTS_MAX: usize = 32_768;
 const REGIONS_MAX: usize = 2_048;
 const CHANGES_MAX: usize = 32;
@@ -57,13 +57,13 @@ impl TableSpread {
         let mut unfinished = self.skewed.take();
         let first = unfinished.as_ref().map(|(table, _)| *table).or(self.next.take());
         let tables = first.map_or_else(|| cluster.tables.range(..), |first| cluster.tables.range(first..));
-        let mut judged = 0;
+        let mut checked = 0;
         for (table, counts) in tables {
-            if judged >= COUNTS_MAX {
+            if checked >= COUNTS_MAX {
                 self.next = Some(*table);
                 return;
             }
-            judged += weights.len();
+            checked += weights.len();
             let continued = unfinished.take().filter(|(known, _)| known == table).map(|(_, key)| key);
             let mut pools = parts(cluster, *table, counts, counted, &weights);
             pools.retain(|parts| {
@@ -73,7 +73,7 @@ impl TableSpread {
                 continue;
             }
             let (mut slots, next) = regions_from(cluster, *table, continued);
-            judged += slots.len() * STORES_TRIED;
+            checked += slots.len() * STORES_TRIED;
             let changes: usize = pools.iter_mut().map(|parts| spread(parts, &mut slots, &mut plan)).sum();
             if changes > 0 || next.is_some() {
                 self.skewed =

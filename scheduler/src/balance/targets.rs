@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::contents::contents;
-use super::judge::ENTER_PER_MILLE;
 use super::water_filling::{Demand, Recipient, share_out};
+use super::worth::ENTER_PER_MILLE;
 use crate::cluster::{Capacity, Cluster, Counted, Peers, Store, check_has_leaders, may_lead};
 use crate::index::{ListRole, StoreSlot};
 use crate::model::{OnRecord, StoreHealth, StoreId, StoreState, Time, Weight, is_tiflash_label};

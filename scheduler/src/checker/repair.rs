@@ -38,7 +38,7 @@ pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: us
             control.cluster.unhealthy.remove(region);
             continue;
         };
-        if control.cluster.index.line(slot).has(flag::OPERATOR) {
+        if control.cluster.index.counters(slot).has(flag::OPERATOR) {
             continue;
         }
         if let Err(refusal) = control.may_start(OperatorKind::Replica) {

@@ -23,9 +23,10 @@ pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
     let is_leaving = |id| cluster.stores.get(id).is_some_and(|store| store.state() == StoreState::Offline);
     let drained = |region: &RegionId| {
         let slot = index.find(*region).filter(|_| !cluster.unhealthy.is_stuck(*region))?;
-        let line = index.line(slot);
+        let counters = index.counters(slot);
         let lacks_replicas = stores(slot).count() < cluster.rules.list_at(&index.start_key(slot)).replicas;
-        let is_urgent = (line.has(flag::UNHEALTHY_PEERS) || lacks_replicas) && !line.has(flag::OPERATOR);
+        let is_urgent =
+            (counters.has(flag::UNHEALTHY_PEERS) || lacks_replicas) && !counters.has(flag::OPERATOR);
         (!is_urgent && stores(slot).any(is_leaving)).then_some(slot)
     };
     let mut slots: Vec<_> = turn.iter().map_while(drained).collect();
@@ -37,7 +38,7 @@ pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
         Reverse(stores(*slot).filter_map(|store| held.get(&store)).min().copied())
     });
     for (region, slot) in turn.iter_mut().zip(slots) {
-        *region = index.line(slot).id();
+        *region = index.counters(slot).id();
     }
 }
 

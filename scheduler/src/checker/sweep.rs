@@ -114,8 +114,8 @@ fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now
         return;
     }
     for slot in slots {
-        let line = cluster.index.line(*slot);
-        let (id, has_operator) = (line.id(), line.has(flag::OPERATOR));
+        let counters = cluster.index.counters(*slot);
+        let (id, has_operator) = (counters.id(), counters.has(flag::OPERATOR));
         if has_operator {
             continue;
         }
@@ -147,7 +147,7 @@ fn shared_list(cluster: &Cluster, slots: &[Slot]) -> Option<ListNo> {
 /// the Region needs a repair.
 fn is_healthy(cluster: &Cluster, slot: Slot, list: ListNo, keeps_voters: &[bool]) -> bool {
     let index = &cluster.index;
-    let Some(voters) = index.plain_voters(slot).filter(|_| !index.line(slot).has(flag::UNHEALTHY_PEERS))
+    let Some(voters) = index.plain_voters(slot).filter(|_| !index.counters(slot).has(flag::UNHEALTHY_PEERS))
     else {
         return false;
     };

@@ -91,7 +91,7 @@ impl Cluster {
     }
 
     /// Finds out again which stores can have their part of affinity groups.
-    pub fn judge_group_stores(&mut self, now: Time) {
+    pub fn check_group_stores(&mut self, now: Time) {
         let mut stores = std::mem::take(&mut self.group_stores);
         if self.uses_groups() {
             stores.update(self, now);
@@ -166,7 +166,7 @@ mod tests {
                 store.last_heartbeat = Some(Time(at));
                 store.stats.is_busy = busy.contains(&store.meta.id.0);
             }
-            cluster.judge_group_stores(Time(at));
+            cluster.check_group_stores(Time(at));
             let kept = cluster.check_affinity(RegionId(1), &KeyRange::default()).is_err();
             (cluster.availability(&STORES), kept)
         };
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn without_a_limit_groups_have_no_effect() {
         let mut cluster = grouped();
-        cluster.judge_group_stores(Time(0));
+        cluster.check_group_stores(Time(0));
         assert!(cluster.check_affinity(RegionId(1), &KeyRange::default()).is_err());
         cluster.config.affinity_schedule_limit = 0;
         assert_eq!(cluster.check_affinity(RegionId(1), &KeyRange::default()), Ok(()));

@@ -258,7 +258,7 @@ impl Cluster {
         if !self.labels.limit_balance() && !self.uses_groups() {
             return Ok(());
         }
-        let (region, range) = (self.index.line(slot).id(), self.index.range(slot));
+        let (region, range) = (self.index.counters(slot).id(), self.index.range(slot));
         self.labels.check_balance(region, &range)?;
         self.check_affinity(region, &range)
     }
@@ -266,7 +266,7 @@ impl Cluster {
     /// Checks that the labels of the Region let it merge with a neighbour. Both Regions of a merge must pass, and the
     /// result must not contain [`Cluster::split_keys`]. The error is `LabelForbids`.
     pub fn check_merge(&self, slot: Slot) -> Result<(), Refusal> {
-        self.labels.check_merge(self.index.line(slot).id(), &self.index.range(slot))
+        self.labels.check_merge(self.index.counters(slot).id(), &self.index.range(slot))
     }
 
     /// The first `count` keys inside the range, after its start, at which Regions are split. Other placement rules or
@@ -280,7 +280,7 @@ impl Cluster {
 
     /// Notes the writes of a hot Region. For all others, this costs only a comparison.
     pub fn note_writes(&mut self, report: &RegionReport, slot: Slot, now: Time) {
-        if !self.heat.is_cold(report) || self.index.line(slot).has(flag::HOT) {
+        if !self.heat.is_cold(report) || self.index.counters(slot).has(flag::HOT) {
             self.heat.region_reported(report, &self.index, now);
         }
     }
@@ -457,14 +457,14 @@ impl Cluster {
     }
 
     /// Finds out again which stores are slow.
-    pub fn judge_slow_stores(&mut self, now: Time) {
+    pub fn check_slow_stores(&mut self, now: Time) {
         let mut slow = std::mem::take(&mut self.slow);
         slow.update(self, now);
         self.slow = slow;
     }
 
     /// Judges the network of a store by the scores in its heartbeat.
-    pub fn judge_network(&mut self, store: StoreId, scores: &[(StoreId, u64)], now: Time) {
+    pub fn check_network(&mut self, store: StoreId, scores: &[(StoreId, u64)], now: Time) {
         let mut network = std::mem::take(&mut self.slow.network);
         network.store_reported(self, store, scores, now);
         self.slow.network = network;
@@ -475,7 +475,7 @@ impl Cluster {
         let Some(lists) = self.index.store(store) else { return };
         for role in ListRole::ALL {
             for slot in lists.role(role).all(0) {
-                self.unhealthy.insert(self.index.line(slot).id());
+                self.unhealthy.insert(self.index.counters(slot).id());
             }
         }
     }

@@ -57,7 +57,7 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     let left = lists.map_or(0, StoreLists::count);
     let left_bytes = lists.map_or(0, |l| l.weight_kib() << 10);
     let first = lists.into_iter().flat_map(|l| ListRole::ALL.into_iter().flat_map(|r| l.role(r).all(0)));
-    let checked: Vec<RegionId> = first.take(checks).map(|slot| index.line(slot).id()).collect();
+    let checked: Vec<RegionId> = first.take(checks).map(|slot| index.counters(slot).id()).collect();
     let held_up = |region: &RegionId| Some((*region, held_up(control, now, *region)?));
     let waiting: Vec<_> = checked.iter().filter_map(held_up).collect();
     // The drain is stopped only if all examined Regions are stopped. One that makes progress or waits for its turn
@@ -77,7 +77,7 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
         left,
         left_bytes,
         unconfirmed,
-        is_judged: knows_stores(&control.cluster, now),
+        is_cause_known: knows_stores(&control.cluster, now),
         stopped,
         waits,
     }

@@ -56,13 +56,13 @@ pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Re
 /// Merges and schedulers that never end are left out, because they would hide the effect of the change. So are
 /// splits of hot Regions, because the load of their parts is not known.
 fn unhindered(config: &Config) -> Config {
-    let is_left_out = |scheduler: &SchedulerName| {
+    let survives_out = |scheduler: &SchedulerName| {
         SchedulerName::ENDLESS.contains(scheduler) || *scheduler == SchedulerName::SplitBucket
     };
     let settings = SchedulerSettings { split_hot_per_mille: u64::MAX, ..*config.scheduler_settings.clone() };
     Config {
         scheduler_settings: Box::new(settings),
-        schedulers: config.schedulers.iter().copied().filter(|scheduler| !is_left_out(scheduler)).collect(),
+        schedulers: config.schedulers.iter().copied().filter(|scheduler| !survives_out(scheduler)).collect(),
         hot_region_schedule_limit: config.hot_region_schedule_limit.min(OPERATORS_MAX),
         leader_schedule_limit: config.leader_schedule_limit.min(OPERATORS_MAX),
         region_schedule_limit: config.region_schedule_limit.min(OPERATORS_MAX),

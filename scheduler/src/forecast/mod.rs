@@ -160,7 +160,7 @@ impl ForecastInput {
     }
 
     /// Tries out the change. This takes as much memory as the Region index, and seconds for a million Regions, so do not
-    /// call it on the planner's thread. `may_go_on` is called before each operator and move. Once it returns false, the planning
+    /// call it on the planner's thread. `should_continue` is called before each operator and move. Once it returns false, the planning
     /// ends.
     ///
     /// # Errors
@@ -168,7 +168,7 @@ impl ForecastInput {
     pub fn forecast(
         &self,
         change: &ClusterChange,
-        mut may_go_on: impl FnMut() -> bool,
+        mut should_continue: impl FnMut() -> bool,
     ) -> Result<Forecast, Refusal> {
         let config = change.config.as_ref().unwrap_or(&self.config);
         let mut trial = Trial::new(copy::planner_after(self, change)?, self.now, config, &change.lost);
@@ -178,7 +178,7 @@ impl ForecastInput {
             ..load(trial.cluster(), *id)
         };
         let before: Vec<StoreLoad> = ids.iter().map(before).collect();
-        let is_complete = trial.run(&mut may_go_on);
+        let is_complete = trial.run(&mut should_continue);
         let joined = trial.levels_for_load.iter().filter(|level| self.stores.get(level.store).is_none());
         let joined_load = joined.min_by_key(|level| level.percent).copied();
         // From here on, limits and reasons are those of the real configuration.

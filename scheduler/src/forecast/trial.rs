@@ -77,11 +77,11 @@ impl Trial {
         self.planner.control.cluster.configure(config.clone());
     }
 
-    /// Plans until no operator starts any more. Returns false if `may_go_on` has ended it before.
-    pub fn run(&mut self, may_go_on: &mut impl FnMut() -> bool) -> bool {
+    /// Plans until no operator starts any more. Returns false if `should_continue` has ended it before.
+    pub fn run(&mut self, should_continue: &mut impl FnMut() -> bool) -> bool {
         // A live planner has checked all Regions long before their replicas have moved.
         while self.planner.is_checking_regions() {
-            if !may_go_on() {
+            if !should_continue() {
                 return false;
             }
             self.planner.sweep.advance(&mut self.planner.control.cluster, self.now);
@@ -89,19 +89,19 @@ impl Trial {
         self.planner.schedulers.count_tables(&mut self.planner.control, self.now);
         let mut quiet_ticks = 0;
         while !self.planner.has_tried_all(quiet_ticks, self.now) {
-            if !may_go_on() {
+            if !should_continue() {
                 return false;
             }
             self.pass(self.planner.next_wakeup().ms_since(self.now));
             self.planner.tick(self.now);
             let moves = self.sum(|work| work.moves);
-            if !self.carry_out_plan(may_go_on) {
+            if !self.carry_out_plan(should_continue) {
                 return false;
             }
             quiet_ticks = if self.sum(|work| work.moves) > moves { 0 } else { quiet_ticks + 1 };
             let mut has_moved_load = false;
             while let Some(operator) = self.next_started() {
-                if !may_go_on() {
+                if !should_continue() {
                     return false;
                 }
                 if self.carry_out(&operator) {
@@ -168,8 +168,8 @@ impl Trial {
         self.started.pop_front()
     }
 
-    /// Carries out the moves that the balance of sizes has planned. Returns false if `may_go_on` has ended it before.
-    fn carry_out_plan(&mut self, may_go_on: &mut impl FnMut() -> bool) -> bool {
+    /// Carries out the moves that the balance of sizes has planned. Returns false if `should_continue` has ended it before.
+    fn carry_out_plan(&mut self, should_continue: &mut impl FnMut() -> bool) -> bool {
         if self.planner.control.may_start(OperatorKind::Region).is_err() {
             return true;
         }
@@ -181,11 +181,11 @@ impl Trial {
         moves.sort_unstable_by_key(|(slot, _)| *slot);
         let mut edits = PeerEdits::default();
         let is_complete = moves.into_iter().all(|(slot, wanted)| {
-            let goes_on = may_go_on();
-            if goes_on {
+            let is_allowed = should_continue();
+            if is_allowed {
                 self.carry_out_move(&mut edits, cause, slot, wanted);
             }
-            goes_on
+            is_allowed
         });
         self.planner.control.cluster.index.publish_edits(&mut edits);
         is_complete

@@ -34,14 +34,14 @@ impl Heat {
     ///
     /// The tables of the stores know the busiest Regions. For all others, the last Region heartbeat has to do.
     pub fn footprint(&self, slot: Slot, index: &Index) -> Option<Footprint> {
-        let line = index.line(slot);
-        if let Some(carried) = self.carried.get(&line.id()) {
+        let counters = index.counters(slot);
+        if let Some(carried) = self.carried.get(&counters.id()) {
             return Some(carried.footprint.clone());
         }
-        let is_listed = line.has(flag::HOT);
+        let is_listed = counters.has(flag::HOT);
         let (read, written) = reported(slot, index).or(is_listed.then(Default::default))?;
         let listed = |store: Option<&StoreHeat>, table: fn(&StoreHeat) -> &Hottest| {
-            Some(table(store.filter(|_| is_listed)?).get(line.id())?.load.mean)
+            Some(table(store.filter(|_| is_listed)?).get(counters.id())?.load.mean)
         };
         let holders = index.replicas(slot).into_iter().map(|(store, role)| (index.store_id(store), role));
         let holders: Places = holders.collect();
@@ -79,7 +79,7 @@ impl Heat {
         for (store, by) in before.shift(&after) {
             self.stores.get_or_insert_with(store, StoreHeat::default).gauge.change(by, now);
         }
-        let region = index.line(slot).id();
+        let region = index.counters(slot).id();
         let was_hot = self.is_hot(slot, index);
         if was_hot || self.carried.len() < CARRIED_MAX || self.carried.contains_key(&region) {
             self.carried.insert(region, Carried { footprint: after, since: now, was_hot });
@@ -107,8 +107,8 @@ impl Heat {
 
 /// The reads and writes in the last heartbeat of a Region. None if it shows none.
 fn reported(slot: Slot, index: &Index) -> Option<(Load, Load)> {
-    let line = index.line(slot);
-    let (flow, seconds) = (line.flow(), line.interval_s());
+    let counters = index.counters(slot);
+    let (flow, seconds) = (counters.flow(), counters.interval_s());
     if flow.bytes_read == 0 && flow.bytes_written == 0 || !INTERVALS_S.contains(&seconds) {
         return None;
     }

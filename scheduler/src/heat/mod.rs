@@ -260,7 +260,7 @@ impl Heat {
 
     /// Notes a key that halves the load of a Region. Only hot Regions need one.
     pub fn set_split_key(&mut self, region: RegionId, key: Bytes, index: &Index) {
-        let is_hot = index.find(region).is_some_and(|slot| index.line(slot).has(flag::HOT));
+        let is_hot = index.find(region).is_some_and(|slot| index.counters(slot).has(flag::HOT));
         if is_hot && self.split_keys.get(&region) != Some(&None) {
             self.split_keys.insert(region, Some(key));
         }
@@ -278,7 +278,7 @@ impl Heat {
 
     /// Notes the hottest bucket of a hot Region, with its hot degree. None: no bucket is hotter than the others.
     pub fn set_hot_bucket(&mut self, region: RegionId, bucket: Option<(KeyRange, u64)>, index: &Index) {
-        let is_hot = index.find(region).is_some_and(|slot| index.line(slot).has(flag::HOT));
+        let is_hot = index.find(region).is_some_and(|slot| index.counters(slot).has(flag::HOT));
         if self.hot_buckets.get(&region) == Some(&None) {
             return;
         }
@@ -318,15 +318,15 @@ impl Heat {
 
     /// True when the Region was hot on one of its stores in the last two reports, or before it moved a moment ago.
     pub fn is_hot(&self, slot: Slot, index: &Index) -> bool {
-        let line = index.line(slot);
+        let counters = index.counters(slot);
         let is_listed = |heat: &StoreHeat| {
             [&heat.reads, &heat.writes]
                 .into_iter()
-                .filter_map(|table| table.get(line.id()))
+                .filter_map(|table| table.get(counters.id()))
                 .any(|it| self.counts(it))
         };
-        self.carried.get(&line.id()).is_some_and(|carried| carried.was_hot)
-            || line.has(flag::HOT) && self.holders(slot, index).any(is_listed)
+        self.carried.get(&counters.id()).is_some_and(|carried| carried.was_hot)
+            || counters.has(flag::HOT) && self.holders(slot, index).any(is_listed)
     }
 
     fn counts(&self, hot: &HotRegion) -> bool {
@@ -390,7 +390,7 @@ impl Heat {
     pub fn clear_flags(&self, index: &Index) {
         let hottest = self.stores.values().flat_map(|heat| heat.reads.iter().chain(heat.writes.iter()));
         for slot in hottest.filter_map(|(region, _)| index.find(region)) {
-            index.line(slot).set(flag::HOT, false);
+            index.counters(slot).set(flag::HOT, false);
         }
     }
 
@@ -438,7 +438,7 @@ impl Heat {
         let is_listed =
             |heat: &StoreHeat| heat.reads.get(region).or_else(|| heat.writes.get(region)).is_some();
         let is_hot = self.holders(slot, index).any(is_listed);
-        index.line(slot).set(flag::HOT, is_hot);
+        index.counters(slot).set(flag::HOT, is_hot);
         is_hot
     }
 

@@ -1,4 +1,4 @@
-//! Frequently changed data: one line of atomics per Region, addressed by its slot. A heartbeat that changes only
+//! Frequently changed data: one set of atomic counters per Region, addressed by its slot. A heartbeat that changes only
 //! counters writes nothing else.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::page::PageNo;
 use super::rounded::Rounded;
 use crate::model::{DownPeer, Flow, PeerId, Queries, RegionId, RegionReport, Time};
 
-/// Index of a Region's line. It is reused after the Region is removed.
+/// Index of a Region's counters. It is reused after the Region is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot(pub u32);
 
@@ -19,12 +19,12 @@ impl Slot {
     pub const NONE: Slot = Slot(u32::MAX);
 }
 
-/// Lines per allocation. Lines never move in memory.
-const CHUNK_LINES: usize = 1024;
-/// Lines that share one cell of the side table. A change copies only this cell.
-const GROUP_LINES: usize = 64;
+/// Slots per allocation. Counters never move in memory.
+const CHUNK_SLOTS: usize = 1024;
+/// Slots that share one cell of the side table. A change copies only this cell.
+const GROUP_SLOTS: usize = 64;
 
-/// Peers that are down or pending. They are rare, so they are in a side table and not in the line.
+/// Peers that are down or pending. They are rare, so they are in a side table and not in the counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UnhealthyPeers {
     pub down: Vec<DownPeer>,
@@ -44,7 +44,7 @@ pub(crate) mod flag {
     pub(super) const ALL: u16 = QUERIES | HOT | UNHEALTHY_PEERS | OPERATOR;
 }
 
-/// Highest CPU use that a line can store, in percent of one core. A Region cannot use more.
+/// Highest CPU use that the counters can store, in percent of one core. A Region cannot use more.
 const CPU_PERCENT_MAX: u16 = flag::QUERIES - 1;
 /// Resolution of heartbeat times in ms. With it, 32 bits last for 17 years.
 pub(crate) const HEARTBEAT_UNIT_MS: u64 = 128;
@@ -53,7 +53,7 @@ pub(crate) const HEARTBEAT_UNIT_MS: u64 = 128;
 /// from the same Region checks `id` after reading.
 #[derive(Debug, Default)]
 #[repr(align(64))]
-pub(crate) struct Line {
+pub(crate) struct Counters {
     pub id: AtomicU64,
     /// Hash of range, epoch, peers and leader. If it is equal, a heartbeat changed only counters.
     pub fingerprint: AtomicU64,
@@ -75,9 +75,9 @@ pub(crate) struct Line {
     cpu_percent: AtomicU16,
 }
 
-const _: () = assert!(size_of::<Line>() == 64);
+const _: () = assert!(size_of::<Counters>() == 64);
 
-impl Line {
+impl Counters {
     pub fn id(&self) -> RegionId {
         RegionId(self.id.load(Relaxed))
     }
@@ -151,7 +151,7 @@ impl Line {
     }
 }
 
-/// The queries of a Region. The line has no room for them, and most Regions have none.
+/// The queries of a Region. The counters have no room for them, and most Regions have none.
 #[derive(Debug, Default)]
 struct QueryCounts {
     read: Rounded,
@@ -166,10 +166,10 @@ impl QueryCounts {
 
 type UnhealthySlots = Vec<(Slot, Arc<UnhealthyPeers>)>;
 
-/// A block of lines with its part of the side table.
+/// A block of counters with its part of the side table.
 #[derive(Debug)]
 struct Chunk {
-    lines: Box<[Line]>,
+    counters: Box<[Counters]>,
     queries: Box<[QueryCounts]>,
     unhealthy_peers: Box<[ArcSwapOption<UnhealthySlots>]>,
 }
@@ -177,9 +177,9 @@ struct Chunk {
 impl Chunk {
     fn new() -> Chunk {
         Chunk {
-            lines: (0..CHUNK_LINES).map(|_| Line::default()).collect(),
-            queries: (0..CHUNK_LINES).map(|_| QueryCounts::default()).collect(),
-            unhealthy_peers: (0..CHUNK_LINES / GROUP_LINES).map(|_| ArcSwapOption::empty()).collect(),
+            counters: (0..CHUNK_SLOTS).map(|_| Counters::default()).collect(),
+            queries: (0..CHUNK_SLOTS).map(|_| QueryCounts::default()).collect(),
+            unhealthy_peers: (0..CHUNK_SLOTS / GROUP_SLOTS).map(|_| ArcSwapOption::empty()).collect(),
         }
     }
 }
@@ -191,28 +191,28 @@ pub(crate) struct SharedColumns {
 }
 
 impl SharedColumns {
-    /// Reads one line. None when the slot does not exist yet.
-    pub fn with_line<T>(
+    /// Reads the counters in a slot. None when the slot does not exist yet.
+    pub fn with_counters<T>(
         &self,
         slot: Slot,
-        read: impl FnOnce(&Line, Option<Arc<UnhealthyPeers>>) -> T,
+        read: impl FnOnce(&Counters, Option<Arc<UnhealthyPeers>>) -> T,
     ) -> Option<T> {
         let chunks = self.chunks.load();
         let (chunk, at) = place(slot);
         let chunk = chunks.get(chunk)?;
-        let line = &chunk.lines[at];
+        let counters = &chunk.counters[at];
         let unhealthy_peers =
-            if line.has(flag::UNHEALTHY_PEERS) { find_unhealthy_peers(chunk, slot, at) } else { None };
-        Some(read(line, unhealthy_peers))
+            if counters.has(flag::UNHEALTHY_PEERS) { find_unhealthy_peers(chunk, slot, at) } else { None };
+        Some(read(counters, unhealthy_peers))
     }
 
-    /// The down and pending peers of this Region, if there are any. It reads the Region's line only if the side table
+    /// The down and pending peers of this Region, if there are any. It reads the Region's counters only if the side table
     /// has an entry for the slot. This saves lookups that need no counters an expensive cache miss.
     pub fn unhealthy_peers(&self, slot: Slot, id: RegionId) -> Option<Arc<UnhealthyPeers>> {
         let chunks = self.chunks.load();
         let (chunk, at) = place(slot);
         let unhealthy_peers = find_unhealthy_peers(chunks.get(chunk)?, slot, at)?;
-        (chunks[chunk].lines[at].id() == id).then_some(unhealthy_peers)
+        (chunks[chunk].counters[at].id() == id).then_some(unhealthy_peers)
     }
 
     /// The queries in the Region's last heartbeat.
@@ -221,12 +221,12 @@ impl SharedColumns {
         let (chunk, at) = place(slot);
         let Some(chunk) = chunks.get(chunk) else { return Queries::default() };
         let queries = chunk.queries[at].load();
-        if chunk.lines[at].id() == id { queries } else { Queries::default() }
+        if chunk.counters[at].id() == id { queries } else { Queries::default() }
     }
 
-    /// The lines that exist now.
-    pub fn lines(&self) -> Lines {
-        Lines(self.chunks.load_full())
+    /// The counters of the slots that exist now.
+    pub fn table(&self) -> CounterTable {
+        CounterTable(self.chunks.load_full())
     }
 
     /// Calls `each` for all entries of the side table.
@@ -239,21 +239,21 @@ impl SharedColumns {
     }
 }
 
-/// A view for reading many lines.
-pub(crate) struct Lines(Arc<Vec<Arc<Chunk>>>);
+/// A view for reading the counters of many Regions.
+pub(crate) struct CounterTable(Arc<Vec<Arc<Chunk>>>);
 
-impl Lines {
-    /// The lines of all Regions with their queries, in the order of their slots. In a large index, this is much faster than
-    /// key order, in which each line misses the CPU cache.
-    pub fn all(&self) -> impl Iterator<Item = (&Line, Queries)> {
-        let all = self.0.iter().flat_map(|chunk| chunk.lines.iter().zip(&chunk.queries));
-        all.filter(|(line, _)| line.id().0 != 0).map(|(line, counts)| (line, counts.load()))
+impl CounterTable {
+    /// The counters of all Regions with their queries, in the order of their slots. In a large index, this is much faster than
+    /// key order, in which each Region misses the CPU cache.
+    pub fn all(&self) -> impl Iterator<Item = (&Counters, Queries)> {
+        let all = self.0.iter().flat_map(|chunk| chunk.counters.iter().zip(&chunk.queries));
+        all.filter(|(counters, _)| counters.id().0 != 0).map(|(counters, counts)| (counters, counts.load()))
     }
 
     /// None for a slot that was created after this view.
-    pub fn get(&self, slot: Slot) -> Option<&Line> {
+    pub fn get(&self, slot: Slot) -> Option<&Counters> {
         let (chunk, at) = place(slot);
-        self.0.get(chunk).map(|chunk| &chunk.lines[at])
+        self.0.get(chunk).map(|chunk| &chunk.counters[at])
     }
 }
 
@@ -271,9 +271,9 @@ impl Columns {
         Columns { shared, chunks: Vec::new(), free: Vec::new(), next: 0 }
     }
 
-    pub fn line(&self, slot: Slot) -> &Line {
+    pub fn counters(&self, slot: Slot) -> &Counters {
         let (chunk, at) = place(slot);
-        &self.chunks[chunk].lines[at]
+        &self.chunks[chunk].counters[at]
     }
 
     pub fn take_slot(&mut self) -> Slot {
@@ -292,13 +292,13 @@ impl Columns {
     pub fn give_back(&mut self, slot: Slot) {
         self.set_unhealthy_peers(slot, None);
         self.set_queries(slot, Queries::default());
-        let line = self.line(slot);
-        line.id.store(0, Relaxed);
-        line.fingerprint.store(0, Relaxed);
-        line.set(flag::ALL, false);
-        line.size_kib.store(0, Relaxed);
-        line.set_term(0);
-        line.keys.store(0);
+        let counters = self.counters(slot);
+        counters.id.store(0, Relaxed);
+        counters.fingerprint.store(0, Relaxed);
+        counters.set(flag::ALL, false);
+        counters.size_kib.store(0, Relaxed);
+        counters.set_term(0);
+        counters.keys.store(0);
         self.free.push(slot);
     }
 
@@ -312,16 +312,16 @@ impl Columns {
     pub fn set_queries(&self, slot: Slot, queries: Queries) {
         let (chunk, at) = place(slot);
         let chunk = &self.chunks[chunk];
-        let (line, has_any) = (&chunk.lines[at], queries != Queries::default());
-        if has_any || line.has(flag::QUERIES) {
+        let (counters, has_any) = (&chunk.counters[at], queries != Queries::default());
+        if has_any || counters.has(flag::QUERIES) {
             chunk.queries[at].read.store(queries.read);
             chunk.queries[at].written.store(queries.written);
-            line.set(flag::QUERIES, has_any);
+            counters.set(flag::QUERIES, has_any);
         }
     }
 
     pub fn unhealthy_peers(&self, slot: Slot) -> Option<Arc<UnhealthyPeers>> {
-        if !self.line(slot).has(flag::UNHEALTHY_PEERS) {
+        if !self.counters(slot).has(flag::UNHEALTHY_PEERS) {
             return None;
         }
         let (chunk, at) = place(slot);
@@ -338,22 +338,22 @@ impl Columns {
     pub fn set_unhealthy_peers(&mut self, slot: Slot, unhealthy_peers: Option<UnhealthyPeers>) {
         let (chunk, at) = place(slot);
         let chunk = &self.chunks[chunk];
-        let line = &chunk.lines[at];
-        if unhealthy_peers.is_none() && !line.has(flag::UNHEALTHY_PEERS) {
+        let counters = &chunk.counters[at];
+        if unhealthy_peers.is_none() && !counters.has(flag::UNHEALTHY_PEERS) {
             return;
         }
-        let cell = &chunk.unhealthy_peers[at / GROUP_LINES];
+        let cell = &chunk.unhealthy_peers[at / GROUP_SLOTS];
         let mut group: UnhealthySlots = cell.load_full().map_or_else(Vec::new, |g| g.as_ref().clone());
         group.retain(|(s, _)| *s != slot);
-        line.set(flag::UNHEALTHY_PEERS, unhealthy_peers.is_some());
+        counters.set(flag::UNHEALTHY_PEERS, unhealthy_peers.is_some());
         group.extend(unhealthy_peers.map(|a| (slot, Arc::new(a))));
         cell.store((!group.is_empty()).then(|| Arc::new(group)));
     }
 
-    /// Heap memory of the lines in bytes.
+    /// Heap memory of the counters in bytes.
     #[cfg(test)]
     pub fn heap_bytes(&self) -> usize {
-        self.chunks.len() * CHUNK_LINES * (size_of::<Line>() + size_of::<QueryCounts>() + 8 / GROUP_LINES)
+        self.chunks.len() * CHUNK_SLOTS * (size_of::<Counters>() + size_of::<QueryCounts>() + 8 / GROUP_SLOTS)
     }
 }
 
@@ -362,11 +362,11 @@ fn narrow(value: u64) -> u16 {
 }
 
 fn place(slot: Slot) -> (usize, usize) {
-    (slot.0 as usize / CHUNK_LINES, slot.0 as usize % CHUNK_LINES)
+    (slot.0 as usize / CHUNK_SLOTS, slot.0 as usize % CHUNK_SLOTS)
 }
 
 fn find_unhealthy_peers(chunk: &Chunk, slot: Slot, at: usize) -> Option<Arc<UnhealthyPeers>> {
-    let group = chunk.unhealthy_peers[at / GROUP_LINES].load();
+    let group = chunk.unhealthy_peers[at / GROUP_SLOTS].load();
     group.as_ref()?.iter().find(|(s, _)| *s == slot).map(|(_, unhealthy_peers)| Arc::clone(unhealthy_peers))
 }
 
@@ -376,19 +376,19 @@ mod tests {
 
     #[test]
     fn counters_leave_the_flags_alone_and_large_ones_stand_for_more() {
-        let line = Line::default();
-        line.set(flag::OPERATOR, true);
+        let counters = Counters::default();
+        counters.set(flag::OPERATOR, true);
         let report = RegionReport { cpu_percent: u64::MAX, interval_s: u64::MAX, ..RegionReport::default() };
-        line.set_counters(&report, u64::MAX, Time(HEARTBEAT_UNIT_MS * 3 + 1));
-        assert!(line.has(flag::OPERATOR) && !line.has(flag::UNHEALTHY_PEERS));
-        assert_eq!((line.cpu_percent(), line.interval_s()), (u64::from(CPU_PERCENT_MAX), 65_535));
-        assert_eq!(line.last_heartbeat(), Time(HEARTBEAT_UNIT_MS * 3));
-        line.set(flag::OPERATOR, false);
-        line.set(flag::UNHEALTHY_PEERS, true);
-        assert!(!line.has(flag::OPERATOR) && line.has(flag::UNHEALTHY_PEERS));
-        line.set_counters(&RegionReport { cpu_percent: 350, ..RegionReport::default() }, 0, Time(0));
-        assert_eq!((line.cpu_percent(), line.has(flag::UNHEALTHY_PEERS)), (350, true));
-        line.set_term(u64::MAX);
-        assert_eq!(line.term(), u64::from(u32::MAX));
+        counters.set_counters(&report, u64::MAX, Time(HEARTBEAT_UNIT_MS * 3 + 1));
+        assert!(counters.has(flag::OPERATOR) && !counters.has(flag::UNHEALTHY_PEERS));
+        assert_eq!((counters.cpu_percent(), counters.interval_s()), (u64::from(CPU_PERCENT_MAX), 65_535));
+        assert_eq!(counters.last_heartbeat(), Time(HEARTBEAT_UNIT_MS * 3));
+        counters.set(flag::OPERATOR, false);
+        counters.set(flag::UNHEALTHY_PEERS, true);
+        assert!(!counters.has(flag::OPERATOR) && counters.has(flag::UNHEALTHY_PEERS));
+        counters.set_counters(&RegionReport { cpu_percent: 350, ..RegionReport::default() }, 0, Time(0));
+        assert_eq!((counters.cpu_percent(), counters.has(flag::UNHEALTHY_PEERS)), (350, true));
+        counters.set_term(u64::MAX);
+        assert_eq!(counters.term(), u64::from(u32::MAX));
     }
 }

@@ -80,10 +80,10 @@ impl Loading {
         self.make_room(&meta.start_key);
         let index = &mut self.index;
         let slot = index.columns.take_slot();
-        index.fill_line(slot, report, stores, fingerprint(report), self.now);
+        index.write_counters(slot, report, stores, fingerprint(report), self.now);
         self.draft.push_region(meta, stores, report.leader.id, slot);
         let columns = &index.columns;
-        index.ids.insert(meta.id, slot, |slot| columns.line(slot).id());
+        index.ids.insert(meta.id, slot, |slot| columns.counters(slot).id());
         self.list(report, stores, slot);
         self.end.clear();
         self.end.extend_from_slice(&meta.end_key);
@@ -99,7 +99,7 @@ impl Loading {
     }
 
     fn list(&mut self, report: &RegionReport, stores: &[StoreSlot], slot: Slot) {
-        let weight_kib = weight(self.index.line(slot).size_kib.load(Relaxed));
+        let weight_kib = weight(self.index.counters(slot).size_kib.load(Relaxed));
         self.index.total_weight_kib += weight_kib;
         for (store, peer) in stores.iter().zip(&report.meta.peers) {
             let store = usize::from(store.0);

@@ -3,8 +3,8 @@
 //!
 //! - Pages cover the key space without gaps, and entries cover each page. A range without a Region is a hole with its
 //!   own entry (`page`, `fences`). A published page never changes.
-//! - Counters of a Region are in one line of atomics (`columns`). `ids` finds the line's slot by Region ID.
-//! - Each store has lists of its Regions by role and size (`lists`). They can be derived from the lines, and
+//! - The counters of a Region are atomics in one cache line (`columns`). `ids` finds their slot by Region ID.
+//! - Each store has lists of its Regions by role and size (`lists`). They can be derived from the counters, and
 //!   `Index::check` compares both.
 //! - Searches and counts use `summaries`, which readers keep. The writer stamps each page whose summary it outdates.
 //! - Order of publishing: a Region that leaves is removed before anything is added. When a page is split, the right
@@ -43,7 +43,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use arc_swap::ArcSwap;
 use smallvec::SmallVec;
 
-pub(crate) use columns::{HEARTBEAT_UNIT_MS, Line, Lines, Slot, UnhealthyPeers, flag};
+pub(crate) use columns::{CounterTable, Counters, HEARTBEAT_UNIT_MS, Slot, UnhealthyPeers, flag};
 pub(crate) use fingerprint::fingerprint;
 pub(crate) use lists::{RoleList, StoreLists, scattered};
 pub(crate) use load::Loading;
@@ -53,7 +53,7 @@ pub(crate) use placement::{ListRole, Replicas, StoreSlot};
 pub use reader::RegionReader;
 pub use region_ref::{RegionRef, ScannedRegions};
 pub use summaries::RegionSummaries;
-pub use summary::{ReplicaRules, Sieve};
+pub use summary::{RangeFilter, ReplicaRules};
 #[cfg(test)]
 pub(crate) use tests::report;
 pub(crate) use walk::Walked;
@@ -218,7 +218,7 @@ impl Index {
         for slot in slots {
             let (page, at) = self.page_of(slot);
             let replicas: Replicas = roles_on(page, at, &self.store_ids, is_on).collect();
-            self.line(slot).placement.store(placement::pack(&replicas), Relaxed);
+            self.counters(slot).placement.store(placement::pack(&replicas), Relaxed);
             self.list(slot);
         }
     }
@@ -238,15 +238,15 @@ impl Index {
     }
 
     pub fn find(&self, id: RegionId) -> Option<Slot> {
-        self.ids.find(id, |slot| self.columns.line(slot).id() == id)
+        self.ids.find(id, |slot| self.columns.counters(slot).id() == id)
     }
 
-    pub fn line(&self, slot: Slot) -> &Line {
-        self.columns.line(slot)
+    pub fn counters(&self, slot: Slot) -> &Counters {
+        self.columns.counters(slot)
     }
 
     pub fn weight_kib(&self, slot: Slot) -> u64 {
-        weight(self.line(slot).size_kib.load(Relaxed))
+        weight(self.counters(slot).size_kib.load(Relaxed))
     }
 
     /// The queries in the Region's last heartbeat.
@@ -257,7 +257,7 @@ impl Index {
     /// Role of the Region's replica on this store. None when the store has no replica.
     pub fn role_on(&self, slot: Slot, store: StoreId) -> Option<ListRole> {
         let wanted = *self.store_slots.get(store)?;
-        match placement::unpack(self.line(slot).placement.load(Relaxed)) {
+        match placement::unpack(self.counters(slot).placement.load(Relaxed)) {
             Some(mut replicas) => replicas.find(|(s, _)| *s == wanted).map(|(_, role)| role),
             None => self.replicas(slot).into_iter().find(|(s, _)| *s == wanted).map(|(_, role)| role),
         }
@@ -265,7 +265,7 @@ impl Index {
 
     /// Stores and roles of the Region's replicas.
     pub fn replicas(&self, slot: Slot) -> Replicas {
-        if let Some(replicas) = placement::unpack(self.line(slot).placement.load(Relaxed)) {
+        if let Some(replicas) = placement::unpack(self.counters(slot).placement.load(Relaxed)) {
             return replicas.collect();
         }
         let (page, at) = self.page_of(slot);
@@ -294,7 +294,7 @@ impl Index {
     pub fn view(&self, slot: Slot) -> RegionView {
         let (page, at) = self.page_of(slot);
         let mut view = bare_view(page, at, &self.store_ids);
-        fill_counters(&mut view, self.line(slot), self.columns.unhealthy_peers(slot).as_deref());
+        fill_counters(&mut view, self.counters(slot), self.columns.unhealthy_peers(slot).as_deref());
         view
     }
 
@@ -303,7 +303,7 @@ impl Index {
         self.fences.pages().map(move |no| self.directory.page(no).as_ref())
     }
 
-    /// The page with this number. A line has the number of its Region's page.
+    /// The page with this number. The counters of a Region have the number of its page.
     pub fn page(&self, no: PageNo) -> &Page {
         self.directory.page(no)
     }
@@ -326,33 +326,33 @@ impl Index {
     /// A Region whose last heartbeat came before this time.
     pub fn unheard_since(&self, time: Time) -> Option<RegionId> {
         let mut regions = self.pages().flat_map(Page::entries).filter(|entry| !entry.is_hole());
-        regions.find(|entry| self.line(entry.slot).was_heard_before(time)).map(|entry| entry.id)
+        regions.find(|entry| self.counters(entry.slot).was_heard_before(time)).map(|entry| entry.id)
     }
 
     /// True when a heartbeat with this fingerprint and term changes only counters.
-    pub fn is_known(&self, slot: Slot, print: u64, term: u64) -> bool {
-        let line = self.line(slot);
-        line.fingerprint.load(Relaxed) == print && (term == 0 || term >= line.term())
+    pub fn is_known(&self, slot: Slot, hash: u64, term: u64) -> bool {
+        let counters = self.counters(slot);
+        counters.fingerprint.load(Relaxed) == hash && (term == 0 || term >= counters.term())
     }
 
     /// Updates the counters from a heartbeat whose fingerprint is already known.
     pub fn put_counters(&mut self, slot: Slot, report: &RegionReport, now: Time) {
-        let line = self.columns.line(slot);
-        let keys = keys_after(line, report);
-        let (old, new) = (line.size_kib.load(Relaxed), size_kib(report.size_bytes));
-        let summarised = (new != old || keys != line.keys()).then(|| summary::coarse_counters(line));
-        line.set_counters(report, keys, now);
+        let counters = self.columns.counters(slot);
+        let keys = keys_after(counters, report);
+        let (old, new) = (counters.size_kib.load(Relaxed), size_kib(report.size_bytes));
+        let summarised = (new != old || keys != counters.keys()).then(|| summary::coarse_counters(counters));
+        counters.set_counters(report, keys, now);
         if report.term > 0 {
-            line.set_term(report.term);
+            counters.set_term(report.term);
         }
         self.columns.set_queries(slot, report.queries);
         let Some(summarised) = summarised else { return };
         if new != 0 && new != old {
             self.set_size(slot, old, new);
         }
-        let line = self.columns.line(slot);
-        if summary::coarse_counters(line) != summarised {
-            self.directory.stamp(line.page());
+        let counters = self.columns.counters(slot);
+        if summary::coarse_counters(counters) != summarised {
+            self.directory.stamp(counters.page());
         }
     }
 
@@ -376,7 +376,7 @@ impl Index {
         self.columns.set_unhealthy_peers(slot, (!is_empty).then_some(new));
         if !same_peers {
             self.count_pending(slot, true);
-            self.directory.stamp(self.line(slot).page());
+            self.directory.stamp(self.counters(slot).page());
         }
         !same_peers
     }
@@ -386,28 +386,28 @@ impl Index {
         for slot in self.columns.all_unhealthy_peers() {
             self.count_pending(slot, false);
             self.columns.set_unhealthy_peers(slot, None);
-            self.directory.stamp(self.line(slot).page());
+            self.directory.stamp(self.counters(slot).page());
         }
     }
 
     /// Applies a whole heartbeat, unless it is stale. The error is `StaleEpoch`, `StaleTerm` or `Full`, and then no
     /// Region has changed.
-    pub fn put(&mut self, report: &RegionReport, print: u64, now: Time) -> Result<Put, Refusal> {
-        let place = self.judge(report)?;
-        self.put_at(place, report, print, now)
+    pub fn put(&mut self, report: &RegionReport, hash: u64, now: Time) -> Result<Put, Refusal> {
+        let place = self.place_unless_stale(report)?;
+        self.put_at(place, report, hash, now)
     }
 
     /// Like `put`, but also applies a stale heartbeat. The error is `Full`.
-    pub fn replace(&mut self, report: &RegionReport, print: u64, now: Time) -> Result<Put, Refusal> {
+    pub fn replace(&mut self, report: &RegionReport, hash: u64, now: Time) -> Result<Put, Refusal> {
         let place = self.place_of(report);
-        self.put_at(place, report, print, now)
+        self.put_at(place, report, hash, now)
     }
 
     fn put_at(
         &mut self,
         place: RangePlace,
         report: &RegionReport,
-        print: u64,
+        hash: u64,
         now: Time,
     ) -> Result<Put, Refusal> {
         if self.len() >= REGIONS_MAX && matches!(place, RangePlace::Other { known: None, .. }) {
@@ -420,7 +420,7 @@ impl Index {
         let (known, claim) = match place {
             RangePlace::Same(slot) => {
                 self.doubted.retain(|(region, _)| *region != report.meta.id);
-                self.put_in_place(slot, report, &stores, print, now);
+                self.put_in_place(slot, report, &stores, hash, now);
                 self.shared.changes.note(report.meta.id);
                 return Ok(Put { slot, range_changed: false });
             }
@@ -436,11 +436,11 @@ impl Index {
             self.shared.former.keep(cut);
         }
         let window = self.make_room(known, report, claim);
-        self.fill_line(slot, report, &stores, print, now);
+        self.write_counters(slot, report, &stores, hash, now);
         self.splice_in(slot, report, &stores, window);
         if known.is_none() {
             let columns = &self.columns;
-            self.ids.insert(report.meta.id, slot, |slot| columns.line(slot).id());
+            self.ids.insert(report.meta.id, slot, |slot| columns.counters(slot).id());
         }
         self.list(slot);
         if self.holes == 0 || splice::is_recreated(&report.meta) {
@@ -458,17 +458,17 @@ impl Index {
         slot: Slot,
         report: &RegionReport,
         stores: &[StoreSlot],
-        print: u64,
+        hash: u64,
         now: Time,
     ) {
         let before = self.replicas(slot);
         self.count_pending(slot, false);
-        let (old, new) = (self.line(slot).size_kib.load(Relaxed), size_kib(report.size_bytes));
+        let (old, new) = (self.counters(slot).size_kib.load(Relaxed), size_kib(report.size_bytes));
         if new != 0 && new != old {
             self.set_size(slot, old, new);
         }
-        self.fill_line(slot, report, stores, print, now);
-        let no = self.line(slot).page();
+        self.write_counters(slot, report, stores, hash, now);
+        let no = self.counters(slot).page();
         let (page, at) = self.page_of(slot);
         let page = page.with_region(at, &report.meta, stores, report.leader.id);
         self.directory.publish(no, Arc::new(page));
@@ -478,7 +478,7 @@ impl Index {
 
     /// Moves the Region between the lists of its stores, after its replicas have changed.
     fn relist(&mut self, slot: Slot, before: &Replicas, after: &Replicas) {
-        let (id, weight) = (self.line(slot).id(), self.weight_kib(slot));
+        let (id, weight) = (self.counters(slot).id(), self.weight_kib(slot));
         for (store, role) in before.iter().filter(|r| !after.contains(r)) {
             self.lists[store.0 as usize].remove(*role, id, weight);
         }
@@ -492,27 +492,34 @@ impl Index {
         std::mem::take(&mut self.dropped)
     }
 
-    /// Fills the whole line before the page that refers to it is published.
-    fn fill_line(&mut self, slot: Slot, report: &RegionReport, stores: &[StoreSlot], print: u64, now: Time) {
-        let line = self.columns.line(slot);
+    /// Writes all counters before the page that refers to them is published.
+    fn write_counters(
+        &mut self,
+        slot: Slot,
+        report: &RegionReport,
+        stores: &[StoreSlot],
+        hash: u64,
+        now: Time,
+    ) {
+        let counters = self.columns.counters(slot);
         let leader = report.leader.id;
         let roles = report.meta.peers.iter().map(|p| ListRole::of(p, leader, self.lists_witnesses));
         let replicas: Replicas = stores.iter().copied().zip(roles).collect();
-        line.placement.store(placement::pack(&replicas), Relaxed);
-        line.fingerprint.store(print, Relaxed);
+        counters.placement.store(placement::pack(&replicas), Relaxed);
+        counters.fingerprint.store(hash, Relaxed);
         if report.term > 0 {
-            line.set_term(report.term);
+            counters.set_term(report.term);
         }
-        let size = match (size_kib(report.size_bytes), line.size_kib.load(Relaxed)) {
+        let size = match (size_kib(report.size_bytes), counters.size_kib.load(Relaxed)) {
             // The size was never computed. Count the Region as empty.
             (0, 0) => WEIGHT_KIB_MIN as u32,
             (0, inherited) => inherited,
             (reported, _) => reported,
         };
-        let keys = keys_after(line, report);
-        line.size_kib.store(size, Relaxed);
-        line.set_counters(report, keys, now);
-        line.id.store(report.meta.id.0, Relaxed);
+        let keys = keys_after(counters, report);
+        counters.size_kib.store(size, Relaxed);
+        counters.set_counters(report, keys, now);
+        counters.id.store(report.meta.id.0, Relaxed);
         self.columns.set_queries(slot, report.queries);
         let unhealthy_peers = UnhealthyPeers { down: report.down.clone(), pending: report.pending.clone() };
         let is_empty = unhealthy_peers.down.is_empty() && unhealthy_peers.pending.is_empty();
@@ -523,7 +530,7 @@ impl Index {
     pub fn forget_led_by(&mut self, store: StoreId) {
         let Some(lists) = self.store(store) else { return };
         for slot in lists.role(ListRole::Leader).all(0) {
-            self.line(slot).fingerprint.store(0, Relaxed);
+            self.counters(slot).fingerprint.store(0, Relaxed);
         }
     }
 
@@ -532,20 +539,20 @@ impl Index {
     }
 
     fn set_size(&mut self, slot: Slot, old: u32, new: u32) {
-        self.line(slot).size_kib.store(new, Relaxed);
+        self.counters(slot).size_kib.store(new, Relaxed);
         let (from, to) = (weight(old), weight(new));
         if from == to {
             return;
         }
         self.total_weight_kib = self.total_weight_kib - from + to;
-        let id = self.line(slot).id();
+        let id = self.counters(slot).id();
         if !lists::is_same_size(from, to) {
             self.shared.changes.note(id);
         }
         let lists = &mut self.lists;
         let mut reweigh =
             |(store, role): (StoreSlot, ListRole)| lists[store.0 as usize].reweigh(role, id, slot, from, to);
-        match placement::unpack(self.columns.line(slot).placement.load(Relaxed)) {
+        match placement::unpack(self.columns.counters(slot).placement.load(Relaxed)) {
             Some(replicas) => replicas.for_each(reweigh),
             None => {
                 let (page, at) = page_of(&self.directory, &self.columns, slot);
@@ -556,7 +563,7 @@ impl Index {
 
     /// Adds the Region to the lists of its stores.
     fn list(&mut self, slot: Slot) {
-        let (id, weight) = (self.line(slot).id(), self.weight_kib(slot));
+        let (id, weight) = (self.counters(slot).id(), self.weight_kib(slot));
         for (store, role) in self.replicas(slot) {
             self.lists[store.0 as usize].insert(role, id, slot, weight);
         }
@@ -567,7 +574,7 @@ impl Index {
     /// Removes the Region from the lists of its stores.
     fn unlist(&mut self, slot: Slot) {
         self.count_pending(slot, false);
-        let (id, weight) = (self.line(slot).id(), self.weight_kib(slot));
+        let (id, weight) = (self.counters(slot).id(), self.weight_kib(slot));
         for (store, role) in self.replicas(slot) {
             self.lists[store.0 as usize].remove(role, id, weight);
         }
@@ -591,28 +598,28 @@ impl Index {
 }
 
 fn page_of<'a>(directory: &'a Directory, columns: &Columns, slot: Slot) -> (&'a Arc<Page>, usize) {
-    let line = columns.line(slot);
-    let page = directory.page(line.page());
-    let at = page.find_id(line.id()).expect("a line names the page that holds its Region");
+    let counters = columns.counters(slot);
+    let page = directory.page(counters.page());
+    let at = page.find_id(counters.id()).expect("the counters name the page that holds their Region");
     (page, at)
 }
 
 fn roles_on<'a>(
     page: &'a Page,
     at: usize,
-    names: &'a [StoreId],
+    store_ids: &'a [StoreId],
     lists_witnesses: bool,
 ) -> impl Iterator<Item = (StoreSlot, ListRole)> + 'a {
-    let leader = page.leader(at, names).id;
-    let roles = page.peers(at, names).map(move |p| ListRole::of(&p, leader, lists_witnesses));
+    let leader = page.leader(at, store_ids).id;
+    let roles = page.peers(at, store_ids).map(move |p| ListRole::of(&p, leader, lists_witnesses));
     page.stores(at).iter().copied().zip(roles)
 }
 
 /// Number of keys after this report. A leader that has not counted yet reports neither size nor keys. The known value
 /// stays then.
-fn keys_after(line: &Line, report: &RegionReport) -> u64 {
+fn keys_after(counters: &Counters, report: &RegionReport) -> u64 {
     let is_counted = report.size_bytes > 0 || report.keys > 0;
-    if is_counted { report.keys } else { line.keys() }
+    if is_counted { report.keys } else { counters.keys() }
 }
 
 fn weight(size_kib: u32) -> u64 {

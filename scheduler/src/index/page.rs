@@ -234,29 +234,33 @@ impl Page {
         self.find(end).map_or(0, |at| at + usize::from(self.compare_start(at, end).is_lt()))
     }
 
-    /// The peers of the Region. `names` are the store IDs, indexed by store number.
-    pub fn peers<'a>(&'a self, at: usize, names: &'a [StoreId]) -> impl ExactSizeIterator<Item = Peer> + 'a {
+    /// The peers of the Region. `store_ids` are the store IDs, indexed by store number.
+    pub fn peers<'a>(
+        &'a self,
+        at: usize,
+        store_ids: &'a [StoreId],
+    ) -> impl ExactSizeIterator<Item = Peer> + 'a {
         self.peer_range(at).map(|i| {
             let (role, is_witness) = unpack_role(self.roles[i]);
-            let store = names.get(self.stores[i].0 as usize).copied().unwrap_or_default();
+            let store = store_ids.get(self.stores[i].0 as usize).copied().unwrap_or_default();
             Peer { id: self.peers.get(i), store, role, is_witness }
         })
     }
 
     /// The leader of the Region. For a hole, the default peer.
-    pub fn leader(&self, at: usize, names: &[StoreId]) -> Peer {
+    pub fn leader(&self, at: usize, store_ids: &[StoreId]) -> Peer {
         let leader = self.entries[at].leader as usize;
-        self.peers(at, names).nth(leader).unwrap_or_default()
+        self.peers(at, store_ids).nth(leader).unwrap_or_default()
     }
 
-    pub fn meta(&self, at: usize, names: &[StoreId]) -> RegionMeta {
+    pub fn meta(&self, at: usize, store_ids: &[StoreId]) -> RegionMeta {
         let entry = &self.entries[at];
         RegionMeta {
             id: entry.id,
             start_key: self.start_key(at),
             end_key: self.end_key_of(at),
             epoch: entry.epoch,
-            peers: self.peers(at, names).collect(),
+            peers: self.peers(at, store_ids).collect(),
         }
     }
 

@@ -24,7 +24,7 @@ impl Index {
             debug_assert!(false, "a move keeps the number of replicas, and its stores are known");
             return;
         }
-        let no = self.line(slot).page();
+        let no = self.counters(slot).page();
         if edits.0.as_ref().is_some_and(|(edited, _)| *edited != no) {
             self.publish_edits(edits);
         }
@@ -35,10 +35,10 @@ impl Index {
             .into_iter()
             .zip(peers.iter().map(|p| ListRole::of(p, leader, self.lists_witnesses)))
             .collect();
-        let line = self.line(slot);
-        line.placement.store(placement::pack(&after), Relaxed);
+        let counters = self.counters(slot);
+        counters.placement.store(placement::pack(&after), Relaxed);
         // No heartbeat has this fingerprint, so the next one is processed in full.
-        line.fingerprint.store(0, Relaxed);
+        counters.fingerprint.store(0, Relaxed);
         self.relist(slot, &before, &after);
     }
 
@@ -60,7 +60,7 @@ mod tests {
     fn edits_give_the_same_index_as_heartbeats() {
         let key = |n: u64| if n == 0 || n == 300 { String::new() } else { format!("{n:03}") };
         let region = |n: u64, stores: &[u64]| {
-            // The line of a Region has room for three replicas.
+            // The counters of a Region have room for three replicas.
             let count = if n.is_multiple_of(5) { 4 } else { 3 };
             report(n + 1, &key(n), &key(n + 1), (5, 5), &stores[..count])
         };

@@ -1,4 +1,4 @@
-//! Stores and roles of a Region's replicas, packed into the line of the Region. When the size changes, the planner can
+//! Stores and roles of a Region's replicas, packed into the counters of the Region. When the size changes, the planner can
 //! update the lists of these stores without reading the page.
 
 use smallvec::SmallVec;

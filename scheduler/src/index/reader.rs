@@ -75,9 +75,10 @@ impl RegionReader {
     #[must_use]
     pub fn is_hot(&self, id: RegionId) -> bool {
         let columns = &self.shared.columns;
-        let is_it = |slot| columns.with_line(slot, |line, _| line.id() == id).unwrap_or(false);
+        let is_it = |slot| columns.with_counters(slot, |counters, _| counters.id() == id).unwrap_or(false);
         let slot = self.shared.ids.find(id, is_it);
-        slot.and_then(|slot| columns.with_line(slot, |line, _| line.has(flag::HOT))).unwrap_or(false)
+        slot.and_then(|slot| columns.with_counters(slot, |counters, _| counters.has(flag::HOT)))
+            .unwrap_or(false)
     }
 
     /// Regions in key order, from the one that contains `start_key` up to `end_key`, at most `limit`. An empty
@@ -157,11 +158,12 @@ impl RegionReader {
         }
         self.again(|| {
             let columns = &self.shared.columns;
-            let is_it = |slot| columns.with_line(slot, |line, _| line.id() == id).unwrap_or(false);
+            let is_it =
+                |slot| columns.with_counters(slot, |counters, _| counters.id() == id).unwrap_or(false);
             let Some(slot) = self.shared.ids.find(id, is_it) else {
                 return Some(None);
             };
-            let mut no = columns.with_line(slot, |line, _| line.page())?;
+            let mut no = columns.with_counters(slot, |counters, _| counters.page())?;
             for _ in 0..HOPS_MAX {
                 let page = self.page(no)?;
                 if let Some(at) = page.find_id(id) {
@@ -225,32 +227,32 @@ impl RegionReader {
         if entry.is_hole() {
             return None;
         }
-        let names = self.shared.store_ids.load();
-        let mut view = bare_view(page, at, &names);
-        let is_same = self.shared.columns.with_line(entry.slot, |line, unhealthy_peers| {
-            fill_counters(&mut view, line, unhealthy_peers.as_deref());
-            line.id() == entry.id
+        let store_ids = self.shared.store_ids.load();
+        let mut view = bare_view(page, at, &store_ids);
+        let is_same = self.shared.columns.with_counters(entry.slot, |counters, unhealthy_peers| {
+            fill_counters(&mut view, counters, unhealthy_peers.as_deref());
+            counters.id() == entry.id
         });
-        if is_same == Some(true) { Some(view) } else { Some(bare_view(page, at, &names)) }
+        if is_same == Some(true) { Some(view) } else { Some(bare_view(page, at, &store_ids)) }
     }
 }
 
-pub(crate) fn bare_view(page: &Page, at: usize, names: &[StoreId]) -> RegionView {
-    RegionView { meta: page.meta(at, names), leader: page.leader(at, names), ..RegionView::default() }
+pub(crate) fn bare_view(page: &Page, at: usize, store_ids: &[StoreId]) -> RegionView {
+    RegionView { meta: page.meta(at, store_ids), leader: page.leader(at, store_ids), ..RegionView::default() }
 }
 
 pub(crate) fn fill_counters(
     view: &mut RegionView,
-    line: &super::columns::Line,
+    counters: &super::columns::Counters,
     unhealthy_peers: Option<&super::columns::UnhealthyPeers>,
 ) {
-    view.term = line.term();
-    view.flow = line.flow();
-    view.interval_s = line.interval_s();
-    view.cpu_percent = line.cpu_percent();
-    view.size_bytes = u64::from(line.size_kib.load(Relaxed)) << 10;
-    view.keys = line.keys();
-    view.last_heartbeat = line.last_heartbeat();
+    view.term = counters.term();
+    view.flow = counters.flow();
+    view.interval_s = counters.interval_s();
+    view.cpu_percent = counters.cpu_percent();
+    view.size_bytes = u64::from(counters.size_kib.load(Relaxed)) << 10;
+    view.keys = counters.keys();
+    view.last_heartbeat = counters.last_heartbeat();
     if let Some(unhealthy_peers) = unhealthy_peers {
         view.down.clone_from(&unhealthy_peers.down);
         view.pending.clone_from(&unhealthy_peers.pending);

@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::columns::{Line, Lines, flag};
+use super::columns::{CounterTable, Counters, flag};
 use super::page::{Entry, Page};
 use super::reader::{RegionReader, fill_counters};
-use super::summary::Sieve;
+use super::summary::RangeFilter;
 use super::walk::Walked;
 use crate::config::KeyRange;
 use crate::model::{DownPeer, Flow, Peer, PeerId, Queries, RegionEpoch, RegionId, RegionView, StoreId};
@@ -22,9 +22,9 @@ pub struct RegionRef<'a> {
     reader: &'a RegionReader,
     page: &'a Page,
     at: usize,
-    names: &'a [StoreId],
+    store_ids: &'a [StoreId],
     /// The counters, if many Regions are read. A single Region looks them up only if it needs them.
-    lines: Option<&'a Lines>,
+    table: Option<&'a CounterTable>,
 }
 
 impl<'a> RegionRef<'a> {
@@ -62,12 +62,12 @@ impl<'a> RegionRef<'a> {
 
     /// The replicas, in the order of the Region's heartbeat.
     pub fn peers(&self) -> impl ExactSizeIterator<Item = Peer> + 'a {
-        self.page.peers(self.at, self.names)
+        self.page.peers(self.at, self.store_ids)
     }
 
     #[must_use]
     pub fn leader(&self) -> Peer {
-        self.page.leader(self.at, self.names)
+        self.page.leader(self.at, self.store_ids)
     }
 
     /// The replica on `store`.
@@ -79,31 +79,33 @@ impl<'a> RegionRef<'a> {
     /// Size in MiB as tikv/pd counts it: rounded up, at least 1.
     #[must_use]
     pub fn size_mib(&self) -> u64 {
-        self.line(|line| u64::from(line.size_kib.load(Relaxed)).div_ceil(1 << 10)).max(1)
+        self.counters(|counters| u64::from(counters.size_kib.load(Relaxed)).div_ceil(1 << 10)).max(1)
     }
 
     /// Approximate number of keys.
     #[must_use]
     pub fn keys(&self) -> u64 {
-        self.line(Line::keys)
+        self.counters(Counters::keys)
     }
 
     /// The Raft term, the size in KiB and the number of keys, all from one read of the counters.
     #[must_use]
     pub fn term_size_keys(&self) -> (u64, u64, u64) {
-        self.line(|line| (line.term(), u64::from(line.size_kib.load(Relaxed)), line.keys()))
+        self.counters(|counters| {
+            (counters.term(), u64::from(counters.size_kib.load(Relaxed)), counters.keys())
+        })
     }
 
     /// Traffic in the last heartbeat.
     #[must_use]
     pub fn flow(&self) -> Flow {
-        self.line(Line::flow)
+        self.counters(Counters::flow)
     }
 
     /// The time that the last heartbeat covers.
     #[must_use]
     pub fn interval_s(&self) -> u64 {
-        self.line(Line::interval_s)
+        self.counters(Counters::interval_s)
     }
 
     /// Queries in the last heartbeat.
@@ -115,13 +117,13 @@ impl<'a> RegionRef<'a> {
     /// CPU use between the last two heartbeats, in percent of one core.
     #[must_use]
     pub fn cpu_percent(&self) -> u64 {
-        self.line(Line::cpu_percent)
+        self.counters(Counters::cpu_percent)
     }
 
     /// True when a replica is reported down or pending. [`RegionRef::unhealthy_peers`] returns which.
     #[must_use]
     pub fn is_unhealthy(&self) -> bool {
-        self.line(|line| line.has(flag::UNHEALTHY_PEERS))
+        self.counters(|counters| counters.has(flag::UNHEALTHY_PEERS))
     }
 
     /// The replicas that are reported down, and those that are pending. None when there are neither.
@@ -138,7 +140,7 @@ impl<'a> RegionRef<'a> {
         let fit = placement.fit_if_unhealthy(
             self.reader,
             placement.entry(self.page, self.at),
-            self.names,
+            self.store_ids,
             unhealthy_peers.as_deref(),
         );
         fit.map_or_else(TroubleKinds::default, |fit| fit.kinds())
@@ -147,7 +149,7 @@ impl<'a> RegionRef<'a> {
     /// True when the replicas and the leader are where the placement rules want them, whether they are healthy or not.
     #[must_use]
     pub fn follows_rules(&self, placement: &Placement) -> bool {
-        placement.is_followed_by(self.reader, (self.page, self.at), self.names)
+        placement.is_followed_by(self.reader, (self.page, self.at), self.store_ids)
     }
 
     /// A copy of everything that the index knows about the Region.
@@ -164,31 +166,31 @@ impl<'a> RegionRef<'a> {
         (meta.id, meta.epoch) = (self.id(), self.epoch());
         meta.peers.clear();
         meta.peers.extend(self.peers());
-        let counters = self.line(|line| {
-            let mut counters = RegionView::default();
-            let unhealthy_peers = line
+        let filled = self.counters(|counters| {
+            let mut filled = RegionView::default();
+            let unhealthy_peers = counters
                 .has(flag::UNHEALTHY_PEERS)
                 .then(|| self.reader.shared.columns.unhealthy_peers(self.entry().slot, meta.id));
-            fill_counters(&mut counters, line, unhealthy_peers.flatten().as_deref());
-            counters
+            fill_counters(&mut filled, counters, unhealthy_peers.flatten().as_deref());
+            filled
         });
-        *view = RegionView { meta, leader: self.leader(), ..counters };
+        *view = RegionView { meta, leader: self.leader(), ..filled };
     }
 
     fn entry(&self) -> &'a Entry {
         &self.page.entries()[self.at]
     }
 
-    /// Reads the counters. Returns the default if the Region was just removed and another one reuses its line.
-    pub(crate) fn line<T: Default>(&self, read: impl FnOnce(&Line) -> T) -> T {
+    /// Reads the counters. Returns the default if the Region was just removed and another one reuses its slot.
+    pub(crate) fn counters<T: Default>(&self, read: impl FnOnce(&Counters) -> T) -> T {
         let entry = self.entry();
-        let read_own = |line: &Line| {
-            let value = read(line);
-            (line.id() == entry.id).then_some(value)
+        let read_own = |counters: &Counters| {
+            let value = read(counters);
+            (counters.id() == entry.id).then_some(value)
         };
-        let found = match self.lines {
-            Some(lines) => lines.get(entry.slot).map(read_own),
-            None => self.reader.shared.columns.with_line(entry.slot, |line, _| read_own(line)),
+        let found = match self.table {
+            Some(table) => table.get(entry.slot).map(read_own),
+            None => self.reader.shared.columns.with_counters(entry.slot, |counters, _| read_own(counters)),
         };
         found.flatten().unwrap_or_default()
     }
@@ -200,8 +202,8 @@ pub struct ScannedRegions<'a> {
     /// Adjacent Regions of a page. No run is empty.
     runs: Vec<(Arc<Page>, Range<usize>)>,
     len: usize,
-    names: Arc<Vec<StoreId>>,
-    lines: Lines,
+    store_ids: Arc<Vec<StoreId>>,
+    table: CounterTable,
 }
 
 impl ScannedRegions<'_> {
@@ -218,9 +220,9 @@ impl ScannedRegions<'_> {
     /// The Regions in key order.
     #[must_use]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = RegionRef<'_>> {
-        let (reader, names, lines) = (self.reader, self.names.as_slice(), Some(&self.lines));
+        let (reader, store_ids, table) = (self.reader, self.store_ids.as_slice(), Some(&self.table));
         self.runs.iter().flat_map(move |(page, run)| {
-            run.clone().map(move |at| RegionRef { reader, page, at, names, lines })
+            run.clone().map(move |at| RegionRef { reader, page, at, store_ids, table })
         })
     }
 
@@ -259,63 +261,69 @@ impl RegionReader {
             if len < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         // Loaded after the pages, so that they contain all of their stores and Regions.
-        ScannedRegions { reader: self, runs, len, names: self.store_names(), lines: self.lines() }
+        ScannedRegions { reader: self, runs, len, store_ids: self.store_ids(), table: self.counter_table() }
     }
 
     /// Reads the Regions that have keys in the range and do not start before `floor`, in key order. It may leave out those
-    /// that `sieve` does not look for. If `goes_on` returns false after a page, it returns the key at which to continue.
+    /// that `filter` does not look for. If `should_continue` returns false after a page, it returns the key at which to continue.
     pub fn region_refs_within(
         &self,
         floor: &[u8],
         range: &KeyRange,
-        sieve: Option<&Sieve>,
-        mut look: impl FnMut(&RegionRef<'_>),
-        mut goes_on: impl FnMut() -> bool,
+        filter: Option<&RangeFilter>,
+        mut visit: impl FnMut(&RegionRef<'_>),
+        mut should_continue: impl FnMut() -> bool,
     ) -> Option<Bytes> {
-        let store = sieve.and_then(Sieve::only_store);
+        let store = filter.and_then(RangeFilter::only_store);
         self.walk_entries(floor, (&range.start_key, &range.end_key), |page, entries| {
             // Loaded after the page, so that they contain all of its stores and Regions.
-            let (names, lines) = (self.shared.store_ids.load(), self.lines());
-            let mut look_at = |at: usize| {
+            let (store_ids, table) = (self.shared.store_ids.load(), self.counter_table());
+            let mut visit_at = |at: usize| {
                 if entries.contains(&at) && !page.entries()[at].is_hole() {
-                    look(&RegionRef { reader: self, page, at, names: &names, lines: Some(&lines) });
+                    visit(&RegionRef { reader: self, page, at, store_ids: &store_ids, table: Some(&table) });
                 }
             };
             match store {
-                Some(store) => page.each_on(store, look_at),
-                None => entries.clone().for_each(&mut look_at),
+                Some(store) => page.each_on(store, visit_at),
+                None => entries.clone().for_each(&mut visit_at),
             }
-            goes_on()
+            should_continue()
         })
     }
 
     /// Reads the Region whose range contains `key`. In a hole, it reads the Region that contained the key before, if
     /// that is known.
-    pub fn region_ref<T>(&self, key: &[u8], look: impl FnOnce(&RegionRef<'_>) -> T) -> Option<T> {
-        self.look_at(&self.place(key)?, look)
+    pub fn region_ref<T>(&self, key: &[u8], visit: impl FnOnce(&RegionRef<'_>) -> T) -> Option<T> {
+        self.visit_at(&self.place(key)?, visit)
     }
 
     /// Reads the Region just before the one that contains `key`. None when either is missing.
-    pub fn region_ref_before<T>(&self, key: &[u8], look: impl FnOnce(&RegionRef<'_>) -> T) -> Option<T> {
-        self.look_at(&self.place_before(key)?, look)
+    pub fn region_ref_before<T>(&self, key: &[u8], visit: impl FnOnce(&RegionRef<'_>) -> T) -> Option<T> {
+        self.visit_at(&self.place_before(key)?, visit)
     }
 
     /// Reads the Region with this ID.
-    pub fn region_ref_by_id<T>(&self, id: RegionId, look: impl FnOnce(&RegionRef<'_>) -> T) -> Option<T> {
-        self.look_at(&self.place_of_id(id)?, look)
+    pub fn region_ref_by_id<T>(&self, id: RegionId, visit: impl FnOnce(&RegionRef<'_>) -> T) -> Option<T> {
+        self.visit_at(&self.place_of_id(id)?, visit)
     }
 
     /// Reads the Regions with these IDs, in this order. Unknown Regions are left out. This is fastest with sorted IDs:
     /// neighbours often have consecutive IDs, and their page is then loaded only once.
-    pub fn region_refs_by_id(&self, ids: &[RegionId], mut look: impl FnMut(&RegionRef<'_>)) {
+    pub fn region_refs_by_id(&self, ids: &[RegionId], mut visit: impl FnMut(&RegionRef<'_>)) {
         // No Region has the ID 0. On a page, it stands for a hole.
         let mut ids = ids.iter().copied().filter(|id| id.0 != 0).peekable();
         while let Some(id) = ids.next() {
             let Some((page, mut at)) = self.place_of_id(id) else { continue };
             // Loaded after the page, so that they contain all of its stores and Regions.
-            let (names, lines) = (self.shared.store_ids.load(), self.lines());
+            let (store_ids, table) = (self.shared.store_ids.load(), self.counter_table());
             loop {
-                look(&RegionRef { reader: self, page: &page, at, names: &names, lines: Some(&lines) });
+                visit(&RegionRef {
+                    reader: self,
+                    page: &page,
+                    at,
+                    store_ids: &store_ids,
+                    table: Some(&table),
+                });
                 match ids.peek().and_then(|next| page.find_id_from(at, *next)) {
                     Some(next) => at = next,
                     None => break,
@@ -325,14 +333,15 @@ impl RegionReader {
         }
     }
 
-    pub(crate) fn look_at<T>(
+    pub(crate) fn visit_at<T>(
         &self,
         (page, at): &(Arc<Page>, usize),
-        look: impl FnOnce(&RegionRef<'_>) -> T,
+        visit: impl FnOnce(&RegionRef<'_>) -> T,
     ) -> Option<T> {
-        let names = self.shared.store_ids.load();
+        let store_ids = self.shared.store_ids.load();
         let is_region = !page.entries()[*at].is_hole();
-        is_region.then(|| look(&RegionRef { reader: self, page, at: *at, names: &names, lines: None }))
+        is_region
+            .then(|| visit(&RegionRef { reader: self, page, at: *at, store_ids: &store_ids, table: None }))
     }
 
     /// Reads the Regions of one page in key order, at most 128. It starts at the Region that contains `start_key` and
@@ -346,14 +355,20 @@ impl RegionReader {
         &self,
         start_key: &[u8],
         end_key: &[u8],
-        mut look: impl FnMut(&RegionRef<'_>),
+        mut visit: impl FnMut(&RegionRef<'_>),
     ) -> Option<Bytes> {
         let (page, from) = self.again(|| self.locate(start_key))?;
         // Loaded after the page, so that they contain all of its stores and Regions.
-        let (names, lines) = (self.shared.store_ids.load(), self.lines());
+        let (store_ids, table) = (self.shared.store_ids.load(), self.counter_table());
         for at in from..page.entries_before(end_key) {
             if !page.entries()[at].is_hole() {
-                look(&RegionRef { reader: self, page: &page, at, names: &names, lines: Some(&lines) });
+                visit(&RegionRef {
+                    reader: self,
+                    page: &page,
+                    at,
+                    store_ids: &store_ids,
+                    table: Some(&table),
+                });
             }
         }
         let next = page.end_key();
@@ -401,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_at_one_region_shows_what_a_copy_of_it_holds() {
+    fn a_reference_to_a_region_shows_the_same_as_its_copy() {
         let mut index = Index::new();
         let key = |n: u64| if n == 0 { String::new() } else { format!("{n:04}") };
         // Every second Region is missing, which leaves holes. A few Regions have down and pending peers.

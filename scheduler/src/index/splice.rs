@@ -64,7 +64,7 @@ pub(super) fn is_recreated(meta: &RegionMeta) -> bool {
 impl Index {
     /// Decides whether a report is stale. If not, returns where the Region belongs. The error is `StaleEpoch` or
     /// `StaleTerm`.
-    pub(super) fn judge(&self, report: &RegionReport) -> Result<RangePlace, Refusal> {
+    pub(super) fn place_unless_stale(&self, report: &RegionReport) -> Result<RangePlace, Refusal> {
         let meta = &report.meta;
         let place = self.place_of(report);
         if is_recreated(meta) {
@@ -82,7 +82,7 @@ impl Index {
         };
         if let Some(slot) = known {
             let (page, at) = self.page_of(slot);
-            let (epoch, term) = (page.entries()[at].epoch, self.line(slot).term());
+            let (epoch, term) = (page.entries()[at].epoch, self.counters(slot).term());
             let has_older_epoch = meta.epoch.is_older_than(epoch);
             let has_older_term = report.term > 0 && report.term < term;
             if (has_older_epoch || has_older_term) && !self.may_be_wrong(slot) {
@@ -191,7 +191,7 @@ impl Index {
         window
     }
 
-    /// Inserts the Region at its range. Its line must be filled.
+    /// Inserts the Region at its range. Its counters must be written.
     pub(super) fn splice_in(
         &mut self,
         slot: Slot,
@@ -365,9 +365,9 @@ impl Index {
     pub(super) fn name_page(&self, draft: &Draft, cut: Range<usize>, no: PageNo) {
         for at in cut {
             let entry = &draft.entries()[at];
-            // Most entries stay in their page, so their lines need no change.
+            // Most entries stay in their page, so their counters need no change.
             if !entry.is_hole() && draft.source(at) != Some(no) {
-                self.columns.line(entry.slot).page.store(no.0, Relaxed);
+                self.columns.counters(entry.slot).page.store(no.0, Relaxed);
             }
         }
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::fences::Fences;
 use super::reader::RegionReader;
-use super::summary::{Sieve, Summary};
+use super::summary::{RangeFilter, Summary};
 use crate::config::KeyRange;
 use crate::rules::ResolvedRules;
 
@@ -48,10 +48,10 @@ impl RegionSummaries {
         RegionSummaries { reader, stamp: 0, fences, rules: Arc::default(), pages: Vec::new(), parts }
     }
 
-    /// The next key ranges from `from` on that pass the sieve, in key order, and the key at which to continue.
-    pub fn sift(&mut self, sieve: &Sieve, from: &Bytes) -> (Vec<KeyRange>, Option<Bytes>) {
+    /// The next key ranges from `from` on that pass the filter, in key order, and the key at which to continue.
+    pub fn matching_ranges(&mut self, filter: &RangeFilter, from: &Bytes) -> (Vec<KeyRange>, Option<Bytes>) {
         self.follow_index();
-        if let Some(rules) = sieve.rules() {
+        if let Some(rules) = filter.rules() {
             self.follow_rules(rules);
         }
         let fences = Arc::clone(&self.fences);
@@ -59,9 +59,9 @@ impl RegionSummaries {
         let mut ranges: Vec<KeyRange> = Vec::new();
         for part in first_part..self.parts.len() {
             let was_known = self.parts[part].is_some();
-            if sieve.passes(self.of_part(part)) {
+            if filter.passes(self.of_part(part)) {
                 for at in if part == first_part { first_page } else { 0 }..fences.pages_in(part) {
-                    if sieve.passes(self.of_page(part, at)) {
+                    if filter.passes(self.of_page(part, at)) {
                         let (start, end) = fences.range_of(part, at);
                         match ranges.last_mut().filter(|last| last.end_key == start) {
                             Some(last) => last.end_key = end.clone(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::columns::{Line, flag};
+use super::columns::{Counters, flag};
 use super::page::Page;
 use super::placement::StoreSlot;
 use super::reader::RegionReader;
@@ -31,8 +31,8 @@ fn coarse(value: u64) -> u64 {
 }
 
 /// The size in MiB and the number of keys, as a summary keeps them.
-pub(super) fn coarse_counters(line: &Line) -> (u64, u64) {
-    (coarse(u64::from(line.size_kib.load(Relaxed)).div_ceil(1 << 10).max(1)), coarse(line.keys()))
+pub(super) fn coarse_counters(counters: &Counters) -> (u64, u64) {
+    (coarse(u64::from(counters.size_kib.load(Relaxed)).div_ceil(1 << 10).max(1)), coarse(counters.keys()))
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,29 +71,29 @@ impl Summary {
     pub fn of(reader: &RegionReader, rules: &ResolvedRules, start: &[u8], end: &[u8]) -> Summary {
         let mut summary = Summary::default();
         reader.walk_entries(start, (start, end), |page, entries| {
-            let lines = reader.lines();
+            let table = reader.counter_table();
             for (at, list) in entries.clone().zip(rules.lists_of(page).skip(entries.start)) {
-                let Some(line) = lines.get(page.entries()[at].slot) else {
+                let Some(counters) = table.get(page.entries()[at].slot) else {
                     summary.occurs |= occurs::HOLE;
                     continue;
                 };
-                summary.add_region(page, at, line, rules.list(list));
+                summary.add_region(page, at, counters, rules.list(list));
             }
             true
         });
         summary
     }
 
-    fn add_region(&mut self, page: &Page, at: usize, line: &Line, list: &ResolvedList) {
+    fn add_region(&mut self, page: &Page, at: usize, counters: &Counters, list: &ResolvedList) {
         let (stores, learners) = (page.stores(at), page.learners(at));
         // Under the configured rule, a learner does not count if a label reserves its store.
         let counted_at_least = stores.len() - if list.is_configured { learners } else { 0 };
         let bit = |is_so: bool, bit: u8| if is_so { bit } else { 0 };
-        self.occurs |= bit(line.has(flag::UNHEALTHY_PEERS), occurs::UNHEALTHY_PEER)
+        self.occurs |= bit(counters.has(flag::UNHEALTHY_PEERS), occurs::UNHEALTHY_PEER)
             | bit(learners > 0, occurs::LEARNER)
             | bit(counted_at_least < list.replicas, occurs::TOO_FEW_PEERS)
             | bit(stores.len() > list.replicas, occurs::TOO_MANY_PEERS);
-        let (mib, keys) = coarse_counters(line);
+        let (mib, keys) = coarse_counters(counters);
         self.regions += 1;
         self.smallest_mib = self.smallest_mib.min(mib);
         self.largest_mib = self.largest_mib.max(mib);
@@ -115,10 +115,10 @@ impl Summary {
 #[derive(Clone, Debug)]
 pub struct ReplicaRules(pub(crate) Arc<ResolvedRules>);
 
-/// What a search looks for. A sieve passes every key range that contains it, and some that do not, so the caller still
+/// What a search looks for. A filter passes every key range that contains it, and some that do not, so the caller still
 /// checks each Region.
 #[derive(Clone, Debug)]
-pub struct Sieve(Wanted);
+pub struct RangeFilter(Wanted);
 
 #[derive(Clone, Debug)]
 enum Wanted {
@@ -129,44 +129,44 @@ enum Wanted {
     AtLeast { mib: u64, keys: u64 },
 }
 
-impl Sieve {
+impl RangeFilter {
     /// Keys without a Region.
-    pub const HOLES: Sieve = Sieve(Wanted::Occurs(occurs::HOLE));
+    pub const HOLES: RangeFilter = RangeFilter(Wanted::Occurs(occurs::HOLE));
     /// Regions with a peer that is reported as down or pending.
-    pub const UNHEALTHY_PEERS: Sieve = Sieve(Wanted::Occurs(occurs::UNHEALTHY_PEER));
+    pub const UNHEALTHY_PEERS: RangeFilter = RangeFilter(Wanted::Occurs(occurs::UNHEALTHY_PEER));
     /// Regions with a learner.
-    pub const LEARNERS: Sieve = Sieve(Wanted::Occurs(occurs::LEARNER));
+    pub const LEARNERS: RangeFilter = RangeFilter(Wanted::Occurs(occurs::LEARNER));
 
     /// Regions with fewer peers than their rules require.
     #[must_use]
-    pub fn too_few_peers(rules: ReplicaRules) -> Sieve {
-        Sieve(Wanted::AgainstRules(occurs::TOO_FEW_PEERS, rules))
+    pub fn too_few_peers(rules: ReplicaRules) -> RangeFilter {
+        RangeFilter(Wanted::AgainstRules(occurs::TOO_FEW_PEERS, rules))
     }
 
     /// Regions with more peers than their rules require.
     #[must_use]
-    pub fn too_many_peers(rules: ReplicaRules) -> Sieve {
-        Sieve(Wanted::AgainstRules(occurs::TOO_MANY_PEERS, rules))
+    pub fn too_many_peers(rules: ReplicaRules) -> RangeFilter {
+        RangeFilter(Wanted::AgainstRules(occurs::TOO_MANY_PEERS, rules))
     }
 
     /// Regions with a peer on one of these stores.
     #[must_use]
-    pub fn on_stores(reader: &RegionReader, stores: impl IntoIterator<Item = StoreId>) -> Sieve {
-        let names = reader.store_names();
-        let slot_of = |store| names.iter().zip(0..).find_map(|(id, slot)| (*id == store).then_some(slot));
-        Sieve(Wanted::OnStores(stores.into_iter().filter_map(slot_of).map(StoreSlot).collect()))
+    pub fn on_stores(reader: &RegionReader, stores: impl IntoIterator<Item = StoreId>) -> RangeFilter {
+        let store_ids = reader.store_ids();
+        let slot_of = |store| store_ids.iter().zip(0..).find_map(|(id, slot)| (*id == store).then_some(slot));
+        RangeFilter(Wanted::OnStores(stores.into_iter().filter_map(slot_of).map(StoreSlot).collect()))
     }
 
     /// Regions of at most this size.
     #[must_use]
-    pub fn at_most(mib: u64) -> Sieve {
-        Sieve(Wanted::AtMost { mib })
+    pub fn at_most(mib: u64) -> RangeFilter {
+        RangeFilter(Wanted::AtMost { mib })
     }
 
     /// Regions that reach this size or this number of keys.
     #[must_use]
-    pub fn at_least(mib: u64, keys: u64) -> Sieve {
-        Sieve(Wanted::AtLeast { mib: coarse(mib), keys: coarse(keys) })
+    pub fn at_least(mib: u64, keys: u64) -> RangeFilter {
+        RangeFilter(Wanted::AtLeast { mib: coarse(mib), keys: coarse(keys) })
     }
 
     pub(super) fn passes(&self, summary: &Summary) -> bool {

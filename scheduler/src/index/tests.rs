@@ -32,7 +32,7 @@ impl Index {
                     holes += 1;
                 } else {
                     seen.push(entry.slot);
-                    assert_eq!(self.line(entry.slot).page(), no);
+                    assert_eq!(self.counters(entry.slot).page(), no);
                     assert_eq!(self.find(entry.id), Some(entry.slot));
                 }
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::columns::{Line, Lines, Slot, UnhealthyPeers};
+use super::columns::{CounterTable, Counters, Slot, UnhealthyPeers};
 use super::page::{Page, PageNo, is_voter};
 use super::placement::StoreSlot;
 use super::reader::RegionReader;
@@ -86,17 +86,17 @@ impl RegionReader {
     }
 
     /// The IDs of the stores, indexed by their numbers.
-    pub(crate) fn store_names(&self) -> Arc<Vec<StoreId>> {
+    pub(crate) fn store_ids(&self) -> Arc<Vec<StoreId>> {
         self.shared.store_ids.load_full()
     }
 
-    pub(crate) fn read_line<T>(&self, slot: Slot, read: impl FnOnce(&Line) -> T) -> Option<T> {
-        self.shared.columns.with_line(slot, |line, _| read(line))
+    pub(crate) fn read_counters<T>(&self, slot: Slot, read: impl FnOnce(&Counters) -> T) -> Option<T> {
+        self.shared.columns.with_counters(slot, |counters, _| read(counters))
     }
 
     /// A view of the current lines, for reading many of them.
-    pub(crate) fn lines(&self) -> Lines {
-        self.shared.columns.lines()
+    pub(crate) fn counter_table(&self) -> CounterTable {
+        self.shared.columns.table()
     }
 
     /// Calls `each` for all Regions with peers that are down or pending.
@@ -107,9 +107,9 @@ impl RegionReader {
     /// The page of this Region, according to its line.
     pub(crate) fn page_of_region(&self, id: RegionId) -> Option<PageNo> {
         let columns = &self.shared.columns;
-        let is_it = |slot| columns.with_line(slot, |line, _| line.id() == id).unwrap_or(false);
+        let is_it = |slot| columns.with_counters(slot, |counters, _| counters.id() == id).unwrap_or(false);
         let slot = self.shared.ids.find(id, is_it)?;
-        columns.with_line(slot, |line, _| line.page())
+        columns.with_counters(slot, |counters, _| counters.page())
     }
 }
 

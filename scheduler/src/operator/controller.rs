@@ -73,7 +73,7 @@ impl OperatorController {
         let Cluster { index, heat, .. } = self.cluster;
         for region in self.running.regions() {
             if let Some(slot) = index.find(region) {
-                index.line(slot).set(flag::OPERATOR, false);
+                index.counters(slot).set(flag::OPERATOR, false);
             }
         }
         heat.clear_flags(&index);
@@ -194,7 +194,7 @@ impl OperatorController {
         let operator = Operator::new(id, cause, steps, gain, view, weight_kib, now);
         let created = OperatorChange::Created(operator.view());
         self.log(now, &operator, created);
-        self.cluster.index.line(slot).set(flag::OPERATOR, true);
+        self.cluster.index.counters(slot).set(flag::OPERATOR, true);
         let rules_version = self.cluster.rules_version;
         let running =
             Running { operator, influence: Vec::new(), next_check: now, missing_since: None, rules_version };
@@ -393,7 +393,7 @@ impl OperatorController {
         self.has_ended = true;
         self.end_partner(now, &operator, is_finished);
         let Some(slot) = self.cluster.index.find(operator.region) else { return };
-        self.cluster.index.line(slot).set(flag::OPERATOR, false);
+        self.cluster.index.counters(slot).set(flag::OPERATOR, false);
         let view = self.cluster.index.view(slot);
         if !checker::recheck(&view, &mut self.cluster, now).is_empty() {
             // Repair this Region first.

@@ -13,7 +13,7 @@ impl Placement {
         &self,
         reader: &RegionReader,
         (page, at): (&Page, usize),
-        names: &[StoreId],
+        store_ids: &[StoreId],
     ) -> bool {
         let written = self.rules.written();
         if self.rules.are_written() && written.crosses(&page.start_key(at), &page.end_key_of(at)) {
@@ -23,7 +23,7 @@ impl Placement {
         if self.all_voters_stay(entry) {
             return true;
         }
-        let (list, fit) = (self.rules.list(list), self.fit(reader, entry, names, None));
+        let (list, fit) = (self.rules.list(list), self.fit(reader, entry, store_ids, None));
         let rule_of = |peer: &PeerFit| peer.rule.and_then(|nth| list.rules.get(nth));
         // A misplaced voter fills a place until it is replaced, so having a rule is not enough.
         let is_placed = |(of, store): (&PeerFit, &StoreSlot)| match (of.place, rule_of(of)) {

@@ -99,16 +99,16 @@ impl Placement {
     }
 
     /// The fit of the Region at index `at` of the page. None when a quick check shows that the Region satisfies its
-    /// rules. `names` are the store IDs, indexed by store number.
+    /// rules. `store_ids` are the store IDs, indexed by store number.
     pub(crate) fn fit_if_unhealthy(
         &self,
         reader: &RegionReader,
         (page, at, list): Listed<'_>,
-        names: &[StoreId],
+        store_ids: &[StoreId],
         unhealthy_peers: Option<&UnhealthyPeers>,
     ) -> Option<RegionFit> {
         let is_satisfied = unhealthy_peers.is_none() && self.all_voters_stay((page, at, list));
-        let fit = || self.fit(reader, (page, at, list), names, unhealthy_peers);
+        let fit = || self.fit(reader, (page, at, list), store_ids, unhealthy_peers);
         debug_assert!(
             !is_satisfied || fit().kinds() == TroubleKinds::default(),
             "the quick check agrees with the fit"
@@ -121,18 +121,19 @@ impl Placement {
         &self,
         reader: &RegionReader,
         (page, at, list): Listed<'_>,
-        names: &[StoreId],
+        store_ids: &[StoreId],
         unhealthy_peers: Option<&UnhealthyPeers>,
     ) -> RegionFit {
         let on_store = |(peer, slot): (_, &StoreSlot)| {
             let status = self.store(*slot);
             PeerOnStore { peer, slot: Some(*slot), status }
         };
-        let peers = page.peers(at, names).zip(page.stores(at)).map(on_store);
-        let size_kib = reader.read_line(page.entries()[at].slot, |line| line.size_kib.load(Relaxed));
+        let peers = page.peers(at, store_ids).zip(page.stores(at)).map(on_store);
+        let size_kib =
+            reader.read_counters(page.entries()[at].slot, |counters| counters.size_kib.load(Relaxed));
         let (down, pending) =
             unhealthy_peers.map_or((&[][..], &[][..]), |a| (a.down.as_slice(), a.pending.as_slice()));
-        let leader = page.leader(at, names).id;
+        let leader = page.leader(at, store_ids).id;
         let size_mib = u64::from(size_kib.unwrap_or(0)).div_ceil(1 << 10);
         let confirmed_down = &self.confirmed_down;
         let region =

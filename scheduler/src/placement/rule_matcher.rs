@@ -78,7 +78,7 @@ impl<'a> RuleMatcher<'a> {
             .collect();
         fit.missing =
             fit.rules.iter().filter(|rule| rule.role != TargetRole::Learner).map(|rule| rule.missing).sum();
-        fit.judge_witnesses();
+        fit.classify_witnesses();
     }
 
     /// Assigns the peers of one role to rules for this role. If there are too few places, the least needed peers get none.

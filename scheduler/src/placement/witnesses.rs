@@ -41,7 +41,7 @@ impl RegionFit {
 
     /// Marks the peers that have to become witnesses or full replicas. All peers have their places already.
     /// Without `enable-witness`, no rule asks for a witness, so all of them become full replicas.
-    pub(super) fn judge_witnesses(&mut self) {
+    pub(super) fn classify_witnesses(&mut self) {
         self.leader_fits &= !self.is_led_by_witness();
         for of in self.peers.iter_mut().filter(|of| of.place == Place::Kept) {
             of.switch = match (of.peer.is_witness, of.rule.is_some_and(|nth| self.rules[nth].is_witness)) {

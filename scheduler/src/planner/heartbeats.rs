@@ -8,7 +8,7 @@ use crate::model::{NodeState, RegionReport, Time};
 use crate::refusal::Refusal;
 use crate::region_index;
 
-/// The lines of this many heartbeats are loaded before the first one is handled, so that their cache misses overlap.
+/// The counters of this many heartbeats are loaded before the first one is handled, so that their cache misses overlap.
 const BATCH: usize = 32;
 
 impl Planner {
@@ -33,7 +33,7 @@ impl Planner {
             for (place, (report, slot)) in reports.iter().zip(slots).enumerate() {
                 // An earlier heartbeat in this batch may have moved the Region to another slot.
                 let index = &self.control.cluster.index;
-                let slot = slot.filter(|s| index.line(*s).id() == report.meta.id);
+                let slot = slot.filter(|s| index.counters(*s).id() == report.meta.id);
                 let slot = slot.or_else(|| index.find(report.meta.id));
                 if let Err(refusal) = self.take_heartbeat(now, report, slot) {
                     refused.push((batch * BATCH + place, refusal));
@@ -51,17 +51,17 @@ impl Planner {
         slot: Option<Slot>,
     ) -> Result<(), Refusal> {
         let index = &mut self.control.cluster.index;
-        let print = fingerprint(report);
-        let Some(slot) = slot.filter(|slot| index.is_known(*slot, print, report.term)) else {
+        let hash = fingerprint(report);
+        let Some(slot) = slot.filter(|slot| index.is_known(*slot, hash, report.term)) else {
             return self
-                .take_changed(now, report, print, slot)
+                .take_changed(now, report, hash, slot)
                 .inspect_err(|refusal| self.control.notes.count(refusal, now));
         };
         index.put_counters(slot, report, now);
         let unhealthy_peers_changed = index.put_unhealthy_peers(slot, report);
         self.control.cluster.note_writes(report, slot, now);
         let has_lost_peer = self.control.cluster.note_missed_peers(report, now);
-        if self.control.cluster.index.line(slot).has(flag::OPERATOR) {
+        if self.control.cluster.index.counters(slot).has(flag::OPERATOR) {
             self.control.advance(now, slot);
         } else if unhealthy_peers_changed || has_lost_peer {
             check_region(&mut self.control, now, slot);
@@ -74,13 +74,13 @@ impl Planner {
         &mut self,
         now: Time,
         report: &RegionReport,
-        print: u64,
+        hash: u64,
         known: Option<Slot>,
     ) -> Result<(), Refusal> {
         self.check_report(report)?;
         let cluster = &mut self.control.cluster;
         let footprint = known.and_then(|slot| cluster.heat.footprint(slot, &cluster.index));
-        let put = cluster.index.put(report, print, now)?;
+        let put = cluster.index.put(report, hash, now)?;
         self.region_changes += 1;
         let ids = report.meta.peers.iter().map(|peer| peer.id.0);
         self.highest_id = ids.fold(self.highest_id.max(report.meta.id.0), u64::max);
@@ -105,7 +105,7 @@ impl Planner {
             cluster.note_writes(report, put.slot, now);
         }
         cluster.note_missed_peers(report, now);
-        if put.range_changed && cluster.index.line(put.slot).has(flag::HOT) {
+        if put.range_changed && cluster.index.counters(put.slot).has(flag::HOT) {
             cluster.heat.range_changed(meta);
         }
         let is_satisfied = (cluster.is_plainly_satisfied(report, put.slot, now)
@@ -113,7 +113,7 @@ impl Planner {
             && !cluster.labels.crosses(&meta.start_key, &meta.end_key)
             && !cluster.damage.names(meta.id);
         if self.control.kind(meta.id).is_some() {
-            self.control.cluster.index.line(put.slot).set(flag::OPERATOR, true);
+            self.control.cluster.index.counters(put.slot).set(flag::OPERATOR, true);
             self.control.advance(now, put.slot);
         } else if is_satisfied {
             self.control.cluster.unhealthy.remove(meta.id);

@@ -10,10 +10,10 @@ use crate::refusal::Refusal;
 /// Maximum number of new Regions per split request. TiKV asks for one per key of its client, and BR sends up to 10,240 keys.
 const SPLIT_COUNT_MAX: u64 = 65_536;
 
-/// Stores do not split a Region on the stores of its affinity group below this many times the size up to which such Regions
-/// merge. Otherwise, they would undo the merges.
+/// A Region on the stores of its affinity group may split only at this multiple of the size up to which such Regions
+/// merge. Otherwise, splits would undo the merges.
 const GROUP_SPLIT_FACTOR: u64 = 4;
-/// This size is added before, in KiB.
+/// A margin in KiB that is added to the merge size before it is multiplied by [`GROUP_SPLIT_FACTOR`].
 const GROUP_SPLIT_KIB: u64 = 10 << 10;
 
 /// The IDs for a split.

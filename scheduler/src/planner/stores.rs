@@ -226,7 +226,7 @@ impl Planner {
     ) -> Result<(), Refusal> {
         let cluster = &mut self.control.cluster;
         cluster.stores.get(store).ok_or(Refusal::UnknownStore(store))?;
-        cluster.judge_network(store, scores, now);
+        cluster.check_network(store, scores, now);
         Ok(())
     }
 

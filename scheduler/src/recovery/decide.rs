@@ -39,7 +39,7 @@ impl Recovery {
         Ok(if newest.is_any_forced() { Decision::ExitForceLeader } else { Decision::Finish })
     }
 
-    fn is_left(&self, store: StoreId) -> bool {
+    fn survives(&self, store: StoreId) -> bool {
         self.request.stores.contains_key(&store)
     }
 
@@ -47,21 +47,22 @@ impl Recovery {
         self.request.stores.get(&store).is_some_and(|can_lead| *can_lead)
     }
 
-    /// Whether only witnesses are left to lead the Region. They could never serve it or send its data, so its keys are lost.
+    /// Whether only witnesses survive to lead the Region. They could never serve it or send its data, so its keys are lost.
     fn has_only_witnesses(&self, region: &RegionMeta) -> bool {
-        let mut left = region.peers.iter().filter(|peer| self.can_lead(peer.store)).peekable();
-        left.peek().is_some() && left.all(|peer| peer.is_witness)
+        let mut survivors = region.peers.iter().filter(|peer| self.can_lead(peer.store)).peekable();
+        survivors.peek().is_some() && survivors.all(|peer| peer.is_witness)
     }
 
     /// The voters on stores that are lost.
     fn lost_voters<'a>(&'a self, region: &'a RegionMeta) -> impl Iterator<Item = &'a Peer> {
         let voters = region.peers.iter().filter(|peer| peer.role != PeerRole::Learner);
-        voters.filter(move |peer| !self.is_left(peer.store))
+        voters.filter(move |peer| !self.survives(peer.store))
     }
 
-    /// Whether the voters that are left cannot elect a leader because others are lost.
+    /// Whether the surviving voters cannot elect a leader because others are lost.
     fn has_lost_majority(&self, region: &RegionMeta, newest: &Newest<'_>) -> bool {
-        let votes = |peer: &Peer| self.is_left(peer.store) && !newest.has_lost_entries(region.id, peer.store);
+        let votes =
+            |peer: &Peer| self.survives(peer.store) && !newest.has_lost_entries(region.id, peer.store);
         self.lost_voters(region).next().is_some() && !region.has_majority(votes)
     }
 
@@ -85,11 +86,11 @@ impl Recovery {
         plans
     }
 
-    /// The learners whose stores are left but no longer have the replica, such as a TiFlash learner that had the newest
+    /// The learners whose stores survive but no longer have the replica, such as a TiFlash learner that had the newest
     /// log. A store never creates a destroyed peer again, so the Region has to remove it before it can get a new one there.
     fn destroyed_learners(&self, region: &RegionMeta, newest: &Newest<'_>) -> Vec<Peer> {
         let learners = region.peers.iter().filter(|peer| peer.role == PeerRole::Learner);
-        let is_gone = |peer: &&Peer| self.is_left(peer.store) && !newest.has_replica(region.id, peer.store);
+        let is_gone = |peer: &&Peer| self.survives(peer.store) && !newest.has_replica(region.id, peer.store);
         learners.filter(is_gone).copied().collect()
     }
 
@@ -99,7 +100,7 @@ impl Recovery {
         let plan = self.records.last().and_then(|record| record.plans.get(&leader));
         let is_ignored = |store: StoreId| match plan.and_then(|plan| plan.force.as_ref()) {
             // The leader may have learned of this voter from its own log, after the plan was made.
-            _ if !self.is_left(store) => true,
+            _ if !self.survives(store) => true,
             Some(force) => force.lost_stores.contains(&store),
             // An earlier recovery has forced this leader.
             None => newest.has_lost_entries(region.id, store),
@@ -157,10 +158,10 @@ impl Recovery {
         plans
     }
 
-    /// The stores of these Regions that are not left.
+    /// The stores of these Regions that do not survive.
     fn lost_stores(&self, leaders: &[(StoreId, &ReplicaReport)]) -> Vec<StoreId> {
         let stores = leaders.iter().flat_map(|(_, replica)| &replica.region.peers).map(|peer| peer.store);
-        let lost: BTreeSet<StoreId> = stores.filter(|store| !self.is_left(*store)).collect();
+        let lost: BTreeSet<StoreId> = stores.filter(|store| !self.survives(*store)).collect();
         lost.into_iter().collect()
     }
 

@@ -60,14 +60,14 @@ pub enum RecoveryError {
     #[error("timeout; no report from stores {}", list(.0))]
     Timeout(Vec<StoreId>),
     #[error(
-        "store {store} has an old or incomplete replica of Region {region} with keys that are lost otherwise; look whether you \
-         need its data, or start again with disable-paranoid-check, which removes it"
+        "store {store} has an old or incomplete replica of Region {region} with keys that would otherwise be lost; check whether \
+         you need its data, or start again with disable-paranoid-check, which removes it"
     )]
     OldReplica { store: StoreId, region: RegionId },
     /// The replica belongs to a Region that works. Once it applies a split, it may bring back the Region that is missing.
     #[error(
-        "store {store} has not yet applied a change of Region {region}, and may still have keys that are lost otherwise; start again \
-         in a minute"
+        "store {store} has not yet applied a change of Region {region}, and may still have keys that would otherwise be lost; start \
+         again in a minute"
     )]
     LateReplica { store: StoreId, region: RegionId },
     #[error("no store is left that can hold a new Region")]
@@ -169,8 +169,8 @@ impl Recovery {
     pub fn plan_for(&mut self, now: Time, store: StoreId) -> Option<(u64, Arc<StorePlan>)> {
         let waits =
             self.sent.get(&store).is_some_and(|sent| now.ms_since(*sent) < self.request.plan_timeout_ms);
-        let is_left = self.request.stores.contains_key(&store);
-        if !self.is_running() || !is_left || waits || self.reports.contains_key(&store) {
+        let survives = self.request.stores.contains_key(&store);
+        if !self.is_running() || !survives || waits || self.reports.contains_key(&store) {
             return None;
         }
         self.sent.insert(store, now);

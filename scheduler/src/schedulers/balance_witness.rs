@@ -110,7 +110,7 @@ impl BalanceWitness {
         from: StoreId,
     ) -> Result<usize, Refusal> {
         // A witness that leads its Region first has to give the leadership away.
-        let is_fixed = control.cluster.index.line(slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
+        let is_fixed = control.cluster.index.counters(slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
             || view.leader.store == from;
         let count = self.count(from);
         let has_fewer = |(has, _): &&(usize, StoreId)| has + 1 < count;

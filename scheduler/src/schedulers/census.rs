@@ -69,8 +69,8 @@ impl Census {
     fn count(&mut self, control: &OperatorController, slot: Slot) {
         let index = &control.cluster.index;
         self.regions += 1;
-        let line = index.line(slot);
-        match line.has(flag::OPERATOR).then(|| control.operator(line.id())).flatten() {
+        let counters = index.counters(slot);
+        match counters.has(flag::OPERATOR).then(|| control.operator(counters.id())).flatten() {
             Some(operator) => {
                 let (peers, leader) = outcome(&index.view(slot), &operator.steps[operator.current..]);
                 for (store, role) in places(&peers, leader) {

@@ -37,7 +37,7 @@ pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
             if receives { vec![KeyRange::default()] } else { Vec::new() }
         };
         let Some(lists) = cluster.index.store(eviction.store) else { continue };
-        let is_free = |slot: &Slot| !cluster.index.line(*slot).has(flag::OPERATOR);
+        let is_free = |slot: &Slot| !cluster.index.counters(*slot).has(flag::OPERATOR);
         let leaders = lists.role(ListRole::Leader);
         let looked_at: Vec<Slot> = leaders.sample(cluster.rotation).filter(is_free).collect();
         let has_more = leaders.exceeds_sample();

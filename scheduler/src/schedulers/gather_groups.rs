@@ -149,12 +149,12 @@ impl GroupPass {
         now: Time,
     ) -> Result<(), Refusal> {
         let cluster = &control.cluster;
-        let (line, range) = (cluster.index.line(slot), cluster.index.range(slot));
+        let (counters, range) = (cluster.index.counters(slot), cluster.index.range(slot));
         if cluster.affinity_group(&range).is_none_or(|own| own.id != group.id) {
             return Ok(());
         }
-        let is_changing = line.has(flag::OPERATOR);
-        let is_unhealthy = line.has(flag::UNHEALTHY_PEERS) || cluster.unhealthy.contains(line.id());
+        let is_changing = counters.has(flag::OPERATOR);
+        let is_unhealthy = counters.has(flag::UNHEALTHY_PEERS) || cluster.unhealthy.contains(counters.id());
         self.fits |= is_changing || !is_unhealthy && cluster.is_gathered(slot, &group.stores);
         if is_changing || is_unhealthy {
             return Ok(());

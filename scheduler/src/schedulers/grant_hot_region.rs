@@ -52,7 +52,7 @@ fn next_change(cluster: &Cluster, region: RegionId, now: Time) -> Option<Change>
     let (index, named) = (&cluster.index, &cluster.config.scheduler_settings.hot_region_stores);
     let slot = index.find(region)?;
     // Another scheduler spreads the Regions of some key ranges, and would move them back.
-    if index.line(slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS) || cluster.is_in_spread_range(slot) {
+    if index.counters(slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS) || cluster.is_in_spread_range(slot) {
         return None;
     }
     let mut outside = index.replicas(slot).into_iter().filter_map(|(store, role)| {

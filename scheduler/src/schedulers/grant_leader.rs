@@ -18,7 +18,8 @@ pub(super) fn grant_leaders(control: &mut OperatorController, now: Time) {
         let cluster = &control.cluster;
         let takes_leaders = cluster.stores.get(to).is_some_and(|store| may_lead(cluster, store, now).is_ok());
         let Some(lists) = cluster.index.store(to).filter(|_| takes_leaders) else { continue };
-        let is_free = |slot: &Slot| !cluster.index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS);
+        let is_free =
+            |slot: &Slot| !cluster.index.counters(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS);
         let followers = lists.role(ListRole::Follower);
         let looked_at: Vec<Slot> = followers.sample(cluster.rotation).filter(is_free).collect();
         let has_more = followers.exceeds_sample();

@@ -82,17 +82,17 @@ impl MergeCandidate {
         settled_below: u64,
         merged: &BTreeMap<RegionId, MergedSize>,
     ) -> Self {
-        let line = cluster.index.line(slot);
-        let size_kib = u64::from(line.size_kib.load(Relaxed));
+        let counters = cluster.index.counters(slot);
+        let size_kib = u64::from(counters.size_kib.load(Relaxed));
         // A Region that never reported its size may be large.
         let is_ready = size_kib > 0
-            && !line.has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
+            && !counters.has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
             && !cluster.is_placed_by_load(slot)
-            && !cluster.unhealthy.contains(line.id());
+            && !cluster.unhealthy.contains(counters.id());
         let is_gathered = is_ready && is_gathered(cluster, slot);
-        let is_new = line.id().0 >= settled_below;
-        let (sum_kib, sum_keys) = merged.get(&line.id()).map_or((0, 0), |sum| (sum.size_kib, sum.keys));
-        let (size_kib, keys) = (size_kib.max(sum_kib), line.keys().max(sum_keys));
+        let is_new = counters.id().0 >= settled_below;
+        let (sum_kib, sum_keys) = merged.get(&counters.id()).map_or((0, 0), |sum| (sum.size_kib, sum.keys));
+        let (size_kib, keys) = (size_kib.max(sum_kib), counters.keys().max(sum_keys));
         MergeCandidate { slot, size_kib, keys, is_ready, is_new, is_gathered }
     }
 
@@ -191,7 +191,7 @@ impl MergeRegions {
             match merge_into(control, now, source.slot, target.slot, Cause::MergeRegion) {
                 Ok(()) => {
                     let (size_kib, keys) = (left.size_kib + right.size_kib, left.keys + right.keys);
-                    let target = control.cluster.index.line(target.slot).id();
+                    let target = control.cluster.index.counters(target.slot).id();
                     self.merged.insert(target, MergedSize { size_kib, keys, at: now });
                     self.has_found = true;
                     at += 2;
@@ -204,7 +204,7 @@ impl MergeRegions {
                         return;
                     }
                     self.has_found |= refusal.may_pass();
-                    let region = control.cluster.index.line(left.slot).id();
+                    let region = control.cluster.index.counters(left.slot).id();
                     control.notes.refused(Subject::Region(region), refusal, now);
                     at += 1;
                 }
@@ -229,7 +229,7 @@ impl MergeRegions {
     fn forget_merged_sizes(&mut self, index: &Index, now: Time) {
         self.merged.retain(|region, merged| {
             let Some(slot) = index.find(*region) else { return false };
-            if index.line(slot).has(flag::OPERATOR) {
+            if index.counters(slot).has(flag::OPERATOR) {
                 merged.at = now;
             }
             now.ms_since(merged.at) < STALE_SIZE_MS
@@ -294,7 +294,7 @@ fn merge_into(
     control.may_start(OperatorKind::Merge)?;
     check_tables(&control.cluster, source, target)?;
     let index = &control.cluster.index;
-    let (source, target) = (index.line(source).id(), index.line(target).id());
+    let (source, target) = (index.counters(source).id(), index.counters(target).id());
     start_merge(control, now, cause, source, target)?;
     Ok(())
 }

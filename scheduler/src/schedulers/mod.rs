@@ -109,12 +109,12 @@ impl Schedulers {
     /// Makes new plans where they are due, and starts operators.
     pub fn run(&mut self, control: &mut OperatorController, now: Time) {
         self.preparation.advance(control, now);
-        control.cluster.judge_slow_stores(now);
-        control.cluster.judge_group_stores(now);
+        control.cluster.check_slow_stores(now);
+        control.cluster.check_group_stores(now);
         control.cluster.heat.forget_moves(now);
         if self.is_prepared() {
             self.targets.refresh(&control.cluster, now);
-            self.hot.judge(&mut control.cluster, now, &self.targets);
+            self.hot.evaluate(&mut control.cluster, now, &self.targets);
             self.census.run(control, now);
         }
         self.has_evictions = !evictions(&control.cluster).is_empty();

@@ -51,7 +51,7 @@ impl Shuffle {
             if let Some((left, right)) = next_pair(&control.cluster, self.turn)
                 && let Err(refusal) = merge(control, now, left, right, Cause::RandomMerge)
             {
-                let region = control.cluster.index.line(left).id();
+                let region = control.cluster.index.counters(left).id();
                 control.notes.refused(Subject::Region(region), refusal, now);
             }
         }
@@ -70,7 +70,7 @@ fn next_transfer(cluster: &Cluster, turn: usize, now: Time) -> Option<Transfer> 
         may_give_leader(cluster, from).is_ok().then_some(from.meta.id)
     };
     let mut free = free_regions(cluster, to, ListRole::Follower, turn);
-    free.find_map(|slot| Some(Transfer { region: index.line(slot).id(), from: leader_of(slot)?, to }))
+    free.find_map(|slot| Some(Transfer { region: index.counters(slot).id(), from: leader_of(slot)?, to }))
 }
 
 /// Moves a replica off the store whose turn it is, to the next store that can take it.
@@ -98,7 +98,7 @@ fn shuffle_hot_region(control: &mut OperatorController, turn: usize, now: Time) 
     let hot = [LoadKind::Read, LoadKind::Write].into_iter().flat_map(|kind| cluster.heat.regions(from, kind));
     let is_free = |slot: &Slot| {
         cluster.index.role_on(*slot, from) == Some(ListRole::Leader)
-            && !cluster.index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
+            && !cluster.index.counters(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
     };
     let free: Vec<Slot> = hot.filter_map(|region| cluster.index.find(region)).filter(is_free).collect();
     let round = turn / stores.len();
@@ -110,7 +110,7 @@ fn shuffle_hot_region(control: &mut OperatorController, turn: usize, now: Time) 
 fn next_pair(cluster: &Cluster, turn: usize) -> Option<(Slot, Slot)> {
     let (_, store) = store_in_turn(cluster, turn)?;
     let is_free = |slot: Slot| {
-        !cluster.index.line(slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
+        !cluster.index.counters(slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
             && !cluster.is_placed_by_load(slot)
     };
     let with_next = |slot: Slot| {
@@ -141,7 +141,7 @@ fn move_off(
     cause: Cause,
 ) {
     let cluster = &control.cluster;
-    let (region, weight_kib) = (cluster.index.line(slot).id(), cluster.weight_kib(slot));
+    let (region, weight_kib) = (cluster.index.counters(slot).id(), cluster.weight_kib(slot));
     let mut last: Option<Refusal> = None;
     for to in stores.iter().cycle().skip(round % stores.len()).take(stores.len().min(TARGETS_MAX)) {
         if control.cluster.index.role_on(slot, *to).is_some() {
@@ -172,5 +172,5 @@ fn free_regions(
     sample.rotate_left(first);
     sample
         .into_iter()
-        .filter(move |slot| !cluster.index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS))
+        .filter(move |slot| !cluster.index.counters(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS))
 }

@@ -63,7 +63,7 @@ fn candidates(cluster: &Cluster) -> Vec<SplitCandidate> {
         let is_large =
             |slot: &Slot| cluster.weight_kib(*slot).div_ceil(1024) > config.max_movable_hot_peer_mib;
         let slot =
-            index.find(region).filter(is_large).filter(|slot| !index.line(*slot).has(flag::OPERATOR))?;
+            index.find(region).filter(is_large).filter(|slot| !index.counters(*slot).has(flag::OPERATOR))?;
         (*degree >= config.scheduler_settings.split_bucket_degree).then(|| SplitCandidate {
             region,
             slot,

@@ -180,7 +180,7 @@ impl Pass {
                 if !self.moves {
                     let placed = places(control, &view, slot);
                     self.count(&control.cluster, target.spread, &placed, 1);
-                } else if control.cluster.index.line(slot).has(flag::OPERATOR) {
+                } else if control.cluster.index.counters(slot).has(flag::OPERATOR) {
                     self.has_found = true;
                 } else if let Err(refusal) = self.spread(control, target, &view, slot, now) {
                     let is_limit =
@@ -275,7 +275,7 @@ impl Pass {
 
 /// The peers and the leader of a Region once its operator is done.
 fn places(control: &OperatorController, view: &RegionView, slot: Slot) -> (Vec<Peer>, PeerId) {
-    let is_moving = control.cluster.index.line(slot).has(flag::OPERATOR);
+    let is_moving = control.cluster.index.counters(slot).has(flag::OPERATOR);
     let operator = control.operator(view.meta.id).filter(|_| is_moving);
     operator
         .map_or_else(|| (view.meta.peers.clone(), view.leader.id), |operator| outcome(view, &operator.steps))

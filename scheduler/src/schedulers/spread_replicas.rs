@@ -51,7 +51,7 @@ impl SpreadReplicas {
             let (slots, next) = control.cluster.index.page_from(&self.next_key);
             looked += slots.len().max(1);
             for slot in slots {
-                if control.cluster.index.line(slot).has(flag::OPERATOR) {
+                if control.cluster.index.counters(slot).has(flag::OPERATOR) {
                     continue;
                 }
                 match spread(control, &mut free, now, slot) {
@@ -60,7 +60,7 @@ impl SpreadReplicas {
                     Err(Refusal::OperatorLimit { .. } | Refusal::IdsLacking { .. }) => return,
                     Err(refusal) => {
                         self.has_found |= refusal.may_pass();
-                        let region: RegionId = control.cluster.index.line(slot).id();
+                        let region: RegionId = control.cluster.index.counters(slot).id();
                         control.notes.refused(Subject::Region(region), refusal, now);
                     }
                 }

@@ -146,7 +146,7 @@ fn movable(
     new: &Peer,
 ) -> Result<(RegionView, Peer), Refusal> {
     let region = wanted.region;
-    if cluster.index.line(slot).has(flag::OPERATOR) {
+    if cluster.index.counters(slot).has(flag::OPERATOR) {
         return Err(Refusal::OperatorRuns(region));
     }
     // Check the most frequent refusal first, because it is cheap.

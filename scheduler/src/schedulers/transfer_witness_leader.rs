@@ -31,7 +31,7 @@ impl TransferWitnessLeader {
             let (slots, next) = control.cluster.index.page_from(&self.next_key);
             looked_at += slots.len().max(1);
             for slot in slots {
-                if control.cluster.index.line(slot).has(flag::OPERATOR) {
+                if control.cluster.index.counters(slot).has(flag::OPERATOR) {
                     continue;
                 }
                 let view = control.cluster.index.view(slot);

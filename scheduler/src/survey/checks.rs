@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use input::number_text::{bytes, count, duration, percent};
 
+use super::classify::RegionTrouble;
 use super::finding::{ClusterHealth, Finding, FindingSubject, RegionCause, SUBJECTS_MAX};
-use super::judge::RegionTrouble;
 use super::progress::heard;
 use super::survey_input::{SurveyInput, SurveyStore};
 use super::unhealthy_regions::RegionProblem;

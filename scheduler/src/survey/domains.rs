@@ -93,12 +93,12 @@ impl Domains {
 
     /// The widest label, and the number of Regions that one such domain can cost their majority. `None` if there are none.
     pub(crate) fn fragile_regions(&self, reader: &RegionReader) -> Option<(String, u64)> {
-        let (label, numbers, names, mut count) =
-            (self.levels.first()?, self.numbers(), reader.store_names(), 0);
+        let (label, numbers, store_ids, mut count) =
+            (self.levels.first()?, self.numbers(), reader.store_ids(), 0);
         reader.walk(b"", b"", |walked| {
             let regions = (walked.from..walked.page.len()).filter(|at| !walked.page.entries()[*at].is_hole());
             count += regions
-                .filter(|at| numbers.is_fragile(numbers.widest_survived(&walked.page, *at, &names)))
+                .filter(|at| numbers.is_fragile(numbers.widest_survived(&walked.page, *at, &store_ids)))
                 .count() as u64;
             ControlFlow::Continue(())
         });
@@ -187,12 +187,12 @@ fn split<'a>(stores: &[&'a (StoreId, Vec<String>)], depth: usize) -> Vec<Vec<&'a
 
 impl DomainNumbers {
     /// The first level at which the Region survives the loss of any one domain. It is beyond all levels if there is none.
-    pub fn widest_survived(&self, page: &Page, at: usize, names: &[StoreId]) -> usize {
+    pub fn widest_survived(&self, page: &Page, at: usize, store_ids: &[StoreId]) -> usize {
         match page.plain_voters(at) {
             Some(voters) => self.level(&voters.iter().map(|slot| (PeerRole::Voter, *slot))),
             None => {
                 let peers: Vec<_> = page
-                    .peers(at, names)
+                    .peers(at, store_ids)
                     .map(|peer| peer.role)
                     .zip(page.stores(at).iter().copied())
                     .collect();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::index::{Line, RegionReader, RegionRef, Walked};
+use crate::index::{Counters, RegionReader, RegionRef, Walked};
 use crate::model::{Queries, RegionId, StoreId, Time};
 
 /// Number of bands that the other Regions share.
@@ -39,15 +39,15 @@ impl RegionRef<'_> {
     /// The load per second by [`HeatMeasure`], from the last heartbeat.
     #[must_use]
     pub fn rates(&self, now: Time) -> [f32; 3] {
-        self.line(|line| rates(line, self.queries(), now))
+        self.counters(|counters| rates(counters, self.queries(), now))
     }
 }
 
-fn rates(line: &Line, queries: Queries, now: Time) -> [f32; 3] {
-    if now.ms_since(line.last_heartbeat()) >= IDLE_MS {
+fn rates(counters: &Counters, queries: Queries, now: Time) -> [f32; 3] {
+    if now.ms_since(counters.last_heartbeat()) >= IDLE_MS {
         return [0.0; 3];
     }
-    let (flow, seconds) = (line.flow(), line.interval_s().max(1) as f32);
+    let (flow, seconds) = (counters.flow(), counters.interval_s().max(1) as f32);
     [flow.bytes_written, flow.bytes_read, queries.read.saturating_add(queries.written)]
         .map(|sum| sum as f32 / seconds)
 }
@@ -96,7 +96,7 @@ pub fn heat_bands(reader: &RegionReader, now: Time) -> Vec<HeatBand> {
             return ControlFlow::Continue(());
         }
         for at in from..page.len() {
-            reader.look_at(&(Arc::clone(&page), at), |region| {
+            reader.visit_at(&(Arc::clone(&page), at), |region| {
                 let (own, load) = (hottest.contains(&region.id()), Load::of_region(region.rates(now)));
                 match bands.last_mut() {
                     Some((HeatBand { region: None, .. }, sum)) if !own && seen % width != 0 => sum.add(load),
@@ -123,8 +123,8 @@ fn measure(reader: &RegionReader, now: Time) -> (BTreeSet<RegionId>, Vec<Load>) 
     // The bits of positive numbers sort like the numbers.
     let mut heaps: [BinaryHeap<Reverse<(u32, RegionId)>>; 3] = Default::default();
     let mut of_pages = Vec::new();
-    for (line, queries) in reader.lines().all() {
-        let (page, rates) = (line.page().0 as usize, rates(line, queries, now));
+    for (counters, queries) in reader.counter_table().all() {
+        let (page, rates) = (counters.page().0 as usize, rates(counters, queries, now));
         if page >= of_pages.len() {
             of_pages.resize(page + 1, Load::default());
         }
@@ -135,7 +135,7 @@ fn measure(reader: &RegionReader, now: Time) -> (BTreeSet<RegionId>, Vec<Load>) 
                 if heap.len() == HOTTEST {
                     heap.pop();
                 }
-                heap.push(Reverse((rate, line.id())));
+                heap.push(Reverse((rate, counters.id())));
             }
         }
     }

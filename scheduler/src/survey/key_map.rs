@@ -153,7 +153,7 @@ impl Survey {
         } else {
             request.end.clone()
         };
-        let cells = cut(&items, cells, request.by, &self.reader.store_names());
+        let cells = cut(&items, cells, request.by, &self.reader.store_ids());
         let (rule, rules) = rule_names::of_cells(&cells, &end, self.input.placement.written_rules());
         KeyMap { cells, end, rule, rules }
     }
@@ -191,7 +191,7 @@ impl Survey {
                 item.trouble.holes = 1;
             } else {
                 item.regions = 1;
-                item.totals = self.reader.read_line(entry.slot, Totals::of).unwrap_or_default();
+                item.totals = self.reader.read_counters(entry.slot, Totals::of).unwrap_or_default();
                 item.leaders.extend(page.leader_slot(at).map(|slot| (slot, 1)));
                 item.operators = u64::from(operators.contains(&entry.id));
                 if let Some((region, problem)) = sum.and_then(|sum| sum.trouble.at(at)) {
@@ -272,7 +272,7 @@ struct Open {
 
 /// Groups adjacent items into columns of about the same weight. All problems together weigh as much as everything else,
 /// so they get half of the columns. An item that is heavy enough gets its own column.
-fn cut(items: &[Item], cells: usize, by: By, names: &[StoreId]) -> Vec<Cell> {
+fn cut(items: &[Item], cells: usize, by: By, store_ids: &[StoreId]) -> Vec<Cell> {
     // Stores report the number of keys, so it can have any value. Even the sum could overflow.
     let total = items.iter().fold(0, |total: u64, item| total.saturating_add(item.weight(by).max(1)));
     let unhealthy = items.iter().filter(|item| item.is_unhealthy()).count() as u64;
@@ -289,15 +289,15 @@ fn cut(items: &[Item], cells: usize, by: By, names: &[StoreId]) -> Vec<Cell> {
         let weight = item.weight(by).max(1).saturating_add(if item.is_unhealthy() { bonus } else { 0 });
         let stands_alone = item.is_unhealthy() && weight >= budget;
         if stands_alone && open.items > 0 && closed.len() + 2 < cells {
-            closed.push(std::mem::take(&mut open).close(names));
+            closed.push(std::mem::take(&mut open).close(store_ids));
         }
         open.take(item, weight);
         if open.weight >= budget && closed.len() + 1 < cells {
-            closed.push(std::mem::take(&mut open).close(names));
+            closed.push(std::mem::take(&mut open).close(store_ids));
         }
     }
     if open.items > 0 {
-        closed.push(open.close(names));
+        closed.push(open.close(store_ids));
     }
     closed
 }
@@ -318,10 +318,10 @@ impl Open {
         }
     }
 
-    fn close(self, names: &[StoreId]) -> Cell {
+    fn close(self, store_ids: &[StoreId]) -> Cell {
         let most = self.leaders.iter().max_by_key(|(slot, count)| (**count, std::cmp::Reverse(**slot)));
         let (leader, count) = most.map_or((StoreId(0), 0), |(slot, count)| {
-            (names.get(slot.0 as usize).copied().unwrap_or_default(), *count)
+            (store_ids.get(slot.0 as usize).copied().unwrap_or_default(), *count)
         });
         let permille = (count * 1000).checked_div(self.cell.regions).unwrap_or(0);
         let has_trouble = self.trouble.regions > 0 || self.trouble.holes > 0;

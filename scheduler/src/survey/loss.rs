@@ -36,11 +36,11 @@ impl Survey {
     #[must_use]
     pub fn loss_of(&self, stores: &[StoreId]) -> StoreLoss {
         let mut loss = StoreLoss { at: self.input.at, ..StoreLoss::default() };
-        let names = self.reader.store_names();
-        let is_lost: Vec<bool> = names.iter().map(|name| stores.contains(name)).collect();
+        let store_ids = self.reader.store_ids();
+        let is_lost: Vec<bool> = store_ids.iter().map(|name| stores.contains(name)).collect();
         let is_lost = |slot: &StoreSlot| is_lost.get(usize::from(slot.0)) == Some(&true);
         let without =
-            self.input.placement.without((0..=u16::MAX).map(StoreSlot).take(names.len()).filter(is_lost));
+            self.input.placement.without((0..=u16::MAX).map(StoreSlot).take(store_ids.len()).filter(is_lost));
         let unhealthy_peers: UnhealthyByPage = self.unhealthy_by_page();
         let (mut lost, mut others) = (Vec::new(), Vec::new());
         self.reader.walk(b"", b"", |walked| {
@@ -53,7 +53,7 @@ impl Survey {
                 loss.regions += 1;
                 let unhealthy_peers = unhealthy_peers_of(unhealthy, entry.id);
                 let left =
-                    without.fit(&self.reader, without.entry(page, at), &names, unhealthy_peers).voters();
+                    without.fit(&self.reader, without.entry(page, at), &store_ids, unhealthy_peers).voters();
                 loss.lost += u64::from(left.healthy == 0);
                 loss.on_one_replica += u64::from(left.healthy == 1);
                 loss.without_majority += u64::from(!left.has_majority);

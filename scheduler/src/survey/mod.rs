@@ -6,10 +6,10 @@
 //! problems.
 
 mod checks;
+mod classify;
 mod domains;
 mod finding;
 mod heat_bands;
-mod judge;
 mod key_map;
 mod loss;
 mod outages;
@@ -30,11 +30,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use checks::FindingKind;
+pub use classify::RegionTrouble;
 pub(crate) use domains::Domains;
 pub use domains::{Outage, Survives};
 pub use finding::{ClusterHealth, Finding, FindingSubject, RegionCause};
 pub use heat_bands::{HeatBand, HeatMeasure, heat_bands};
-pub use judge::RegionTrouble;
 pub use key_map::{By, Cell, CellTrouble, KeyMap, MapRequest};
 pub use loss::StoreLoss;
 pub use progress::ReportProgress;
@@ -50,7 +50,7 @@ use crate::model::RegionId;
 use crate::placement::Placement;
 use checks::FirstSeen;
 use finding::SUBJECTS_MAX;
-use sums::{Judging, PageSum};
+use sums::{PageChecker, PageSum};
 use unhealthy_regions::UnhealthyRegions;
 
 /// Number of refreshes in which the totals of all unchanged pages are read again, a part at each refresh. Sizes and
@@ -115,7 +115,7 @@ impl Survey {
         let changed = changed.filter(|_| input.domains == self.input.domains);
         let is_unaffected = |page: &Page| changed.as_ref().is_some_and(|ranges| !overlaps(page, ranges));
         self.input = input;
-        let names = self.reader.store_names();
+        let store_ids = self.reader.store_ids();
         let mut unhealthy_peers = self.unhealthy_by_page();
         let mut before: Vec<Option<PageSum>> =
             std::mem::take(&mut self.pages).into_iter().map(Some).collect();
@@ -125,7 +125,7 @@ impl Survey {
         (self.holes, self.hole_count) = (Vec::new(), 0);
         (self.crowded, self.crowded_count) = (Vec::new(), 0);
         let reader = self.reader.clone();
-        let mut judging = Judging::new(&names, &self.input, &reader);
+        let mut checker = PageChecker::new(&store_ids, &self.input, &reader);
         let mut walked_places = vec![NOWHERE; places.len()];
         reader.walk(b"", b"", |walked| {
             let unhealthy = unhealthy_peers.remove(&walked.no).unwrap_or_default();
@@ -134,15 +134,15 @@ impl Survey {
             let mut sum = match known {
                 Some(sum) if is_unaffected(&page) && sum.is_of(&page) && sum.has_unhealthy(&unhealthy) => sum,
                 known => {
-                    let judged = judging.page(&page, &unhealthy, known.as_ref());
-                    let unhealthy = |at: &usize| (judged.trouble.region(*at), pages.len(), *at);
-                    undated.extend(judging.undated.iter().map(unhealthy));
-                    left.extend(known.map(|sum| sum.trouble).filter(|was| was.len() > judging.still));
-                    judged
+                    let checked = checker.page(&page, &unhealthy, known.as_ref());
+                    let unhealthy = |at: &usize| (checked.trouble.region(*at), pages.len(), *at);
+                    undated.extend(checker.undated.iter().map(unhealthy));
+                    left.extend(known.map(|sum| sum.trouble).filter(|was| was.len() > checker.still));
+                    checked
                 }
             };
             if pages.len() % TURNS == self.turn || !sum.silent.regions.is_empty() {
-                judging.count(&mut sum, &page);
+                checker.count(&mut sum, &page);
             }
             self.hole_count += u64::from(sum.holes);
             if sum.holes > 0 && self.holes.len() < HOLES_MAX {
@@ -187,7 +187,10 @@ impl Survey {
     fn unhealthy_by_page(&self) -> UnhealthyByPage {
         let mut by_page = UnhealthyByPage::new();
         self.reader.each_unhealthy(|slot, unhealthy_peers| {
-            let Some((id, no)) = self.reader.read_line(slot, |line| (line.id(), line.page())) else { return };
+            let Some((id, no)) = self.reader.read_counters(slot, |counters| (counters.id(), counters.page()))
+            else {
+                return;
+            };
             by_page.entry(no).or_default().push((id, Arc::clone(unhealthy_peers)));
         });
         for unhealthy in by_page.values_mut() {

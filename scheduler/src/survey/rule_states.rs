@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use super::Survey;
-use super::judge::RegionTrouble;
+use super::classify::RegionTrouble;
 use crate::model::RegionId;
 use crate::placement::Shortage;
 use crate::refusal::Refusal;
@@ -34,9 +34,10 @@ impl Survey {
             .map(|(region, _)| region.region)
             .collect();
         self.reader.walk(b"", b"", |walked| {
-            let (page, names) = (&*walked.page, self.reader.store_names());
+            let (page, store_ids) = (&*walked.page, self.reader.store_ids());
             for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
-                let is_placed = entry.is_hole() || placement.is_followed_by(&self.reader, (page, at), &names);
+                let is_placed =
+                    entry.is_hole() || placement.is_followed_by(&self.reader, (page, at), &store_ids);
                 if is_placed && (entry.is_hole() || !short.contains(&entry.id)) {
                     continue;
                 }

@@ -6,9 +6,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::judge::RegionTrouble;
+use super::classify::RegionTrouble;
 use super::unhealthy_regions::UnhealthyRegions;
-use crate::index::{Lines, Page};
+use crate::index::{CounterTable, Page};
 use crate::model::{RegionId, Time};
 use crate::placement::{Placement, StoreStatus};
 
@@ -47,7 +47,7 @@ impl Silent {
     /// is known.
     pub fn of(
         page: &Page,
-        lines: &Lines,
+        table: &CounterTable,
         trouble: &UnhealthyRegions,
         placement: &Placement,
         before: &Silent,
@@ -56,16 +56,16 @@ impl Silent {
         let seen = if before.regions.is_empty() { now } else { before.seen };
         let mut silent = Silent { since: now, seen, ..Silent::default() };
         for (at, entry) in page.entries().iter().enumerate().filter(|(_, entry)| !entry.is_hole()) {
-            let Some(line) = lines.get(entry.slot) else { continue };
-            let last_heartbeat = line.last_heartbeat();
+            let Some(counters) = table.get(entry.slot) else { continue };
+            let last_heartbeat = counters.last_heartbeat();
             let has_majority = || {
                 let problem = trouble.at(at).and_then(|(_, problem)| problem.trouble);
                 problem != Some(RegionTrouble::NoQuorum)
             };
             let lost_at = page.leader_slot(at).and_then(|leader| placement.store(leader).leaders_lost_at());
-            if leaderless(last_heartbeat, lost_at, now) && line.id() == entry.id && has_majority() {
+            if leaderless(last_heartbeat, lost_at, now) && counters.id() == entry.id && has_majority() {
                 silent.regions.push(entry.id);
-                silent.kib += u64::from(line.size_kib.load(Relaxed));
+                silent.kib += u64::from(counters.size_kib.load(Relaxed));
                 silent.since = silent.since.min(last_heartbeat);
             }
         }

@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
+use super::classify::classify;
 use super::domains::DomainNumbers;
-use super::judge::judge;
 use super::silent::Silent;
 use super::survey_input::SurveyInput;
 use super::unhealthy_regions::{RegionProblem, UnhealthyRegions};
-use crate::index::{Line, Page, RegionReader, StoreSlot, UnhealthyPeers};
+use crate::index::{Counters, Page, RegionReader, StoreSlot, UnhealthyPeers};
 use crate::model::{RegionId, StoreId, Time};
 
 /// Totals of one or more Regions.
@@ -30,12 +30,12 @@ impl Totals {
         self.read += other.read;
     }
 
-    pub fn of(line: &Line) -> Totals {
-        let flow = line.flow();
-        let seconds = line.interval_s().max(1) as f64;
+    pub fn of(counters: &Counters) -> Totals {
+        let flow = counters.flow();
+        let seconds = counters.interval_s().max(1) as f64;
         Totals {
-            kib: u64::from(line.size_kib.load(Relaxed)),
-            keys: line.keys(),
+            kib: u64::from(counters.size_kib.load(Relaxed)),
+            keys: counters.keys(),
             written: flow.bytes_written as f64 / seconds,
             read: flow.bytes_read as f64 / seconds,
         }
@@ -46,9 +46,9 @@ impl Totals {
 pub(super) struct PageSum {
     /// A weak reference. It prevents that a new page gets the same address, without keeping the data of the page.
     page: Weak<Page>,
-    unhealthy_print: u64,
+    unhealthy_hash: u64,
     /// Hash of the Region IDs. If it is equal, the old totals are kept until their next turn.
-    ids_print: u64,
+    ids_hash: u64,
     pub regions: u16,
     pub holes: u16,
     /// Regions with several voters in one zone, although another zone has room.
@@ -66,8 +66,8 @@ pub(super) struct PageSum {
 }
 
 /// The data for checking pages, and buffers that are reused.
-pub(super) struct Judging<'a> {
-    names: &'a [StoreId],
+pub(super) struct PageChecker<'a> {
+    store_ids: &'a [StoreId],
     input: &'a SurveyInput,
     reader: &'a RegionReader,
     /// From `Placement::short_lists`.
@@ -83,16 +83,20 @@ pub(super) struct Judging<'a> {
     pub still: usize,
 }
 
-impl<'a> Judging<'a> {
-    pub fn new(names: &'a [StoreId], input: &'a SurveyInput, reader: &'a RegionReader) -> Judging<'a> {
-        Judging {
-            names,
+impl<'a> PageChecker<'a> {
+    pub fn new(
+        store_ids: &'a [StoreId],
+        input: &'a SurveyInput,
+        reader: &'a RegionReader,
+    ) -> PageChecker<'a> {
+        PageChecker {
+            store_ids,
             input,
             reader,
             short_lists: input.placement.short_lists(),
             domains: input.domains.numbers(),
             now: input.at,
-            leaders: vec![0; names.len()],
+            leaders: vec![0; store_ids.len()],
             leading: Vec::new(),
             trouble: UnhealthyRegions::default(),
             undated: Vec::new(),
@@ -108,7 +112,7 @@ impl<'a> Judging<'a> {
         unhealthy: &[(RegionId, Arc<UnhealthyPeers>)],
         before: Option<&PageSum>,
     ) -> PageSum {
-        let (mut regions, mut holes, mut crowded, mut ids_print) = (0, 0, 0, 0_u64);
+        let (mut regions, mut holes, mut crowded, mut ids_hash) = (0, 0, 0, 0_u64);
         let (mut survives, mut fragile) = (0, 0);
         self.trouble.clear();
         self.undated.clear();
@@ -121,19 +125,22 @@ impl<'a> Judging<'a> {
                 continue;
             }
             regions += 1;
-            ids_print = (ids_print ^ entry.id.0).wrapping_mul(PRINT_FACTOR).rotate_left(23);
+            ids_hash = (ids_hash ^ entry.id.0).wrapping_mul(HASH_FACTOR).rotate_left(23);
             self.count_leader(page.leader_slot(at));
             crowded += u16::from(placement.is_crowded(listed));
-            let level = self.domains.widest_survived(page, at, self.names);
+            let level = self.domains.widest_survived(page, at, self.store_ids);
             survives = level.max(survives);
             fragile += u16::from(self.domains.is_fragile(level));
             let unhealthy_peers = unhealthy_peers_of(unhealthy, entry.id);
-            let fit = placement.fit_if_unhealthy(self.reader, listed, self.names, unhealthy_peers);
+            let fit = placement.fit_if_unhealthy(self.reader, listed, self.store_ids, unhealthy_peers);
             let lacks_stores = || self.short_lists.get(list.index()) == Some(&true);
-            let judged = fit.and_then(|fit| judge(&fit, entry.epoch.conf_ver, lacks_stores));
-            let Some(judged) = judged else { continue };
-            let kib = self.reader.read_line(entry.slot, |line| line.size_kib.load(Relaxed)).unwrap_or(0);
-            let mut problem = RegionProblem::new(&judged, self.now);
+            let classified = fit.and_then(|fit| classify(&fit, entry.epoch.conf_ver, lacks_stores));
+            let Some(classified) = classified else { continue };
+            let kib = self
+                .reader
+                .read_counters(entry.slot, |counters| counters.size_kib.load(Relaxed))
+                .unwrap_or(0);
+            let mut problem = RegionProblem::new(&classified, self.now);
             match before.and_then(|before| before.trouble.known_of(entry.id, &mut from)) {
                 Some(known) => {
                     known.date(&mut problem);
@@ -145,8 +152,8 @@ impl<'a> Judging<'a> {
         }
         let mut sum = PageSum {
             page: Arc::downgrade(page),
-            unhealthy_print: print_of(unhealthy),
-            ids_print,
+            unhealthy_hash: hash_of(unhealthy),
+            ids_hash,
             regions,
             holes,
             crowded,
@@ -157,7 +164,7 @@ impl<'a> Judging<'a> {
             trouble: self.trouble.exact(),
             silent: before.map_or_else(Silent::default, |before| before.silent.clone()),
         };
-        match before.filter(|before| (before.ids_print, before.regions) == (ids_print, regions)) {
+        match before.filter(|before| (before.ids_hash, before.regions) == (ids_hash, regions)) {
             Some(before) => sum.totals = before.totals,
             None => self.count(&mut sum, page),
         }
@@ -167,11 +174,13 @@ impl<'a> Judging<'a> {
     /// Reads the lines of the page's Regions, and computes the totals and the silent Regions.
     pub fn count(&self, sum: &mut PageSum, page: &Page) {
         // Read the list of lines for each page. A page then never refers to a line that the list does not have.
-        let lines = self.reader.lines();
+        let table = self.reader.counter_table();
         let regions = page.entries().iter().filter(|e| !e.is_hole());
         sum.totals = Totals::default();
-        regions.filter_map(|entry| lines.get(entry.slot)).for_each(|line| sum.totals.add(&Totals::of(line)));
-        sum.silent = Silent::of(page, &lines, &sum.trouble, &self.input.placement, &sum.silent, self.now);
+        regions
+            .filter_map(|entry| table.get(entry.slot))
+            .for_each(|counters| sum.totals.add(&Totals::of(counters)));
+        sum.silent = Silent::of(page, &table, &sum.trouble, &self.input.placement, &sum.silent, self.now);
     }
 
     fn count_leader(&mut self, leader: Option<StoreSlot>) {
@@ -200,7 +209,7 @@ impl PageSum {
     }
 
     pub fn has_unhealthy(&self, unhealthy: &[(RegionId, Arc<UnhealthyPeers>)]) -> bool {
-        self.unhealthy_print == print_of(unhealthy)
+        self.unhealthy_hash == hash_of(unhealthy)
     }
 
     /// True when the page has Regions with problems, or holes.
@@ -220,17 +229,17 @@ pub(super) fn unhealthy_peers_of(
 }
 
 /// The prime of FNV-1a, here used on whole words. These hashes are only compared with each other.
-const PRINT_FACTOR: u64 = 0x0000_0100_0000_01b3;
+const HASH_FACTOR: u64 = 0x0000_0100_0000_01b3;
 
 /// Hash of the peers that are down or pending. The duration is left out, because it does not matter here.
-fn print_of(unhealthy: &[(RegionId, Arc<UnhealthyPeers>)]) -> u64 {
-    let mut print = 0xcbf2_9ce4_8422_2325_u64;
-    let mut take = |word: u64| print = (print ^ word).wrapping_mul(PRINT_FACTOR).rotate_left(23);
+fn hash_of(unhealthy: &[(RegionId, Arc<UnhealthyPeers>)]) -> u64 {
+    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+    let mut take = |word: u64| hash = (hash ^ word).wrapping_mul(HASH_FACTOR).rotate_left(23);
     for (id, unhealthy_peers) in unhealthy {
         take(id.0);
         unhealthy_peers.down.iter().for_each(|down| take(down.peer.0 << 1));
         take(u64::MAX);
         unhealthy_peers.pending.iter().for_each(|peer| take(peer.0 << 1 | 1));
     }
-    print
+    hash
 }

@@ -46,7 +46,7 @@ pub struct Drain {
     /// What delays the tombstone although no replica is left.
     pub unconfirmed: Option<Unconfirmed>,
     /// True when the planner has learned enough to know what stops the drain.
-    pub is_judged: bool,
+    pub is_cause_known: bool,
     /// Why the drain has stopped. None while it continues.
     pub stopped: Option<RepairStop>,
     /// An examined Region that makes no progress, with the reason. Preferably one whose reason lasts.

@@ -1,8 +1,8 @@
 //! The Regions of one page that have a problem. Common data is stored once per group. Even if the whole cluster is
 //! lost, this takes only a few bytes per Region.
 
+use super::classify::{Classified, RegionTrouble};
 use super::finding::RegionCause;
-use super::judge::{Judged, RegionTrouble};
 use crate::model::{RegionId, StoreId, Time};
 use crate::placement::TroubleKinds;
 
@@ -174,14 +174,14 @@ impl UnhealthyRegions {
 
 impl RegionProblem {
     /// A problem that is seen for the first time.
-    pub fn new(judged: &Judged, now: Time) -> RegionProblem {
+    pub fn new(classified: &Classified, now: Time) -> RegionProblem {
         RegionProblem {
-            trouble: judged.trouble,
-            kinds: judged.kinds,
-            cause: judged.cause,
-            also: judged.also,
-            since: judged.since.map_or(now, |since| since.min(now)),
-            thin_since: judged.is_thin.then_some(now),
+            trouble: classified.trouble,
+            kinds: classified.kinds,
+            cause: classified.cause,
+            also: classified.also,
+            since: classified.since.map_or(now, |since| since.min(now)),
+            thin_since: classified.is_thin.then_some(now),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pd_limits::Budget;
 use proto::metapb::NodeState;
-use scheduler::{PeerRole, Placement, RegionRef, Sieve, StoreId, TroubleKinds};
+use scheduler::{PeerRole, Placement, RangeFilter, RegionRef, StoreId, TroubleKinds};
 
 use crate::{CallError, Cluster, RegionFilter, RegionScan};
 
@@ -77,23 +77,26 @@ impl RegionKind {
     }
 
     /// Rules out key ranges in which [`Self::select`] would find nothing.
-    pub async fn sieve(self, cluster: &Cluster) -> Result<Sieve, CallError> {
+    pub async fn range_filter(self, cluster: &Cluster) -> Result<RangeFilter, CallError> {
         let rules = || cluster.plan(|planner, _| planner.replica_rules());
         let sizes = SizeLimits::of(cluster);
         Ok(match self {
-            Self::MissPeer => Sieve::too_few_peers(rules().await?),
-            Self::ExtraPeer => Sieve::too_many_peers(rules().await?),
-            Self::PendingPeer | Self::DownPeer => Sieve::UNHEALTHY_PEERS,
-            Self::LearnerPeer => Sieve::LEARNERS,
+            Self::MissPeer => RangeFilter::too_few_peers(rules().await?),
+            Self::ExtraPeer => RangeFilter::too_many_peers(rules().await?),
+            Self::PendingPeer | Self::DownPeer => RangeFilter::UNHEALTHY_PEERS,
+            Self::LearnerPeer => RangeFilter::LEARNERS,
             Self::OfflinePeer => {
                 let stores = cluster.stores();
                 let leaving =
                     stores.table.values().filter(|store| store.meta.node_state() == NodeState::Removing);
-                Sieve::on_stores(cluster.regions().reported(), leaving.map(|store| StoreId(store.meta.id)))
+                RangeFilter::on_stores(
+                    cluster.regions().reported(),
+                    leaving.map(|store| StoreId(store.meta.id)),
+                )
             }
-            Self::Empty => Sieve::at_most(EMPTY_MIB),
-            Self::Oversized => Sieve::at_least(sizes.split_mib, sizes.split_mib * KEYS_PER_MIB),
-            Self::Undersized => Sieve::at_most(sizes.merge_mib),
+            Self::Empty => RangeFilter::at_most(EMPTY_MIB),
+            Self::Oversized => RangeFilter::at_least(sizes.split_mib, sizes.split_mib * KEYS_PER_MIB),
+            Self::Undersized => RangeFilter::at_most(sizes.merge_mib),
         })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use scheduler::{KeyRange, RegionReader, RegionRef, RegionSummaries, Sieve};
+use scheduler::{KeyRange, RangeFilter, RegionReader, RegionRef, RegionSummaries};
 
 use crate::Cluster;
 
@@ -22,14 +22,14 @@ pub struct RegionSearch {
     ranges: VecDeque<KeyRange>,
     /// Regions that start before this key are skipped, because they may have merged with one that was already visited.
     read_until: Bytes,
-    sifting: Option<Sifting>,
+    source: Option<RangeSource>,
 }
 
 /// The source of further ranges.
 #[derive(Clone)]
-struct Sifting {
+struct RangeSource {
     summaries: Arc<Mutex<RegionSummaries>>,
-    sieve: Sieve,
+    filter: RangeFilter,
     /// `None` at the end of the key space.
     next: Option<Bytes>,
 }
@@ -41,17 +41,17 @@ impl RegionSearch {
             reader: reader.clone(),
             ranges: ranges.into_iter().collect(),
             read_until: Bytes::new(),
-            sifting: None,
+            source: None,
         }
     }
 
     pub fn is_over(&self) -> bool {
-        self.ranges.is_empty() && self.sifting.as_ref().is_none_or(|sifting| sifting.next.is_none())
+        self.ranges.is_empty() && self.source.as_ref().is_none_or(|source| source.next.is_none())
     }
 
     /// Advances to the next range that must be read. Returns false if there is none.
     pub async fn has_candidates(&mut self) -> bool {
-        while self.sift() && self.ranges.is_empty() && !self.is_over() {
+        while self.refill() && self.ranges.is_empty() && !self.is_over() {
             tokio::task::yield_now().await;
         }
         !self.ranges.is_empty()
@@ -59,7 +59,7 @@ impl RegionSearch {
 
     /// Visits as many Regions as one turn allows. If `look` returns false, the turn ends with the current page.
     pub fn turn(&mut self, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
-        self.sift();
+        self.refill();
         let left = std::cell::Cell::new(WORK_PER_TURN);
         let spend = |work: usize| {
             left.set(left.get().saturating_sub(work));
@@ -71,9 +71,9 @@ impl RegionSearch {
             let visit = |region: &RegionRef<'_>| {
                 spend(if look(region) { 1 } else { WORK_PER_TURN });
             };
-            let sieve = self.sifting.as_ref().map(|sifting| &sifting.sieve);
+            let filter = self.source.as_ref().map(|source| &source.filter);
             let rest =
-                self.reader.region_refs_within(&self.read_until, &range, sieve, visit, || spend(PAGE_WORK));
+                self.reader.region_refs_within(&self.read_until, &range, filter, visit, || spend(PAGE_WORK));
             self.read_until = rest.clone().unwrap_or_else(|| range.end_key.clone());
             if let Some(start_key) = rest {
                 self.ranges.push_front(KeyRange { start_key, ..range });
@@ -98,21 +98,21 @@ impl RegionSearch {
     }
 
     /// Asks the summaries for more ranges if none is left. Returns whether it did.
-    fn sift(&mut self) -> bool {
-        let Some(sifting) = self.sifting.as_mut().filter(|_| self.ranges.is_empty()) else { return false };
-        let Some(from) = &sifting.next else { return false };
-        let (ranges, next) = sifting.summaries.lock().sift(&sifting.sieve, from);
-        (self.ranges, sifting.next) = (ranges.into(), next);
+    fn refill(&mut self) -> bool {
+        let Some(source) = self.source.as_mut().filter(|_| self.ranges.is_empty()) else { return false };
+        let Some(from) = &source.next else { return false };
+        let (ranges, next) = source.summaries.lock().matching_ranges(&source.filter, from);
+        (self.ranges, source.next) = (ranges.into(), next);
         true
     }
 }
 
 impl Cluster {
-    /// The Regions of the key ranges that pass the sieve.
-    pub fn search(&self, sieve: Sieve) -> RegionSearch {
+    /// The Regions of the key ranges that pass the filter.
+    pub fn search(&self, filter: RangeFilter) -> RegionSearch {
         let summaries = Arc::clone(&self.region_summaries);
-        let sifting = Some(Sifting { summaries, sieve, next: Some(Bytes::new()) });
-        RegionSearch { sifting, ..RegionSearch::within(self.regions().reported(), []) }
+        let source = Some(RangeSource { summaries, filter, next: Some(Bytes::new()) });
+        RegionSearch { source, ..RegionSearch::within(self.regions().reported(), []) }
     }
 
     /// The number of reported Regions that have keys from `start` up to `end`. An empty `end` means the end of the key space.
@@ -138,7 +138,7 @@ impl Cluster {
 
     /// The first `limit` key ranges without a reported Region.
     pub async fn holes(&self, limit: usize) -> Vec<KeyRange> {
-        let (mut search, mut holes) = (self.search(Sieve::HOLES), Vec::<KeyRange>::new());
+        let (mut search, mut holes) = (self.search(RangeFilter::HOLES), Vec::<KeyRange>::new());
         // The last hole is complete only once the next one is known, because it may continue on the next page.
         while holes.len() <= limit && search.has_candidates().await {
             for hole in search.ranges.drain(..).flat_map(|range| search.reader.holes_within(&range)) {

@@ -476,7 +476,7 @@ fn store_summary(
         let stuck = match &drain.stopped {
             Some(_) => "is stuck",
             None if is_stuck => "is stuck",
-            None if drain.is_judged => "is in progress",
+            None if drain.is_cause_known => "is in progress",
             None => "has not been assessed yet",
         };
         let left = count(drain.left, "replica");
@@ -529,7 +529,7 @@ fn drain_line(drain: &Drain) -> Reason {
         (None, Some((region, refusal))) => {
             Reason { text: format!("region {region} is waiting: {refusal}"), ..reason(refusal) }
         }
-        (None, None) if !drain.is_judged => own(
+        (None, None) if !drain.is_cause_known => own(
             "not all stores have reported to the new leader yet; the reason will be known within a minute"
                 .to_owned(),
         ),

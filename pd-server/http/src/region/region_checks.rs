@@ -25,8 +25,8 @@ pub fn routes() -> Vec<Route> {
 async fn check(session: Session, Path(name): Path<String>) -> HttpResult {
     let Some(kind) = RegionKind::named(&name) else { return Err(not_found()) };
     let cluster = session.bootstrapped()?;
-    let Ok(sieve) = kind.sieve(&cluster).await else { return Err(not_leader()) };
-    let mut search = cluster.search(sieve);
+    let Ok(filter) = kind.range_filter(&cluster).await else { return Err(not_leader()) };
+    let mut search = cluster.search(filter);
     if !search.has_candidates().await {
         return Ok(region_list::whole(&[]));
     }

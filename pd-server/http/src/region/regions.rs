@@ -10,7 +10,7 @@ use pd_front::Responder::Leader;
 use pd_kv::redaction;
 use pd_records::keyspaces;
 use pd_records::keyspaces::{KeyMode, KeyspaceError, KeyspaceRef};
-use scheduler::{KeyRange, PeerRole, RegionId, RegionView, Sieve, StoreId};
+use scheduler::{KeyRange, PeerRole, RangeFilter, RegionId, RegionView, StoreId};
 use serde::Serialize;
 
 use super::{region_list, region_rank};
@@ -136,7 +136,7 @@ async fn of_store(session: Session, Path(id): Path<String>, query: Query) -> Htt
         Err(text) => return Err(json::bad_request(&text)),
     };
     let cluster = session.bootstrapped()?;
-    let search = cluster.search(Sieve::on_stores(cluster.regions().reported(), [id]));
+    let search = cluster.search(RangeFilter::on_stores(cluster.regions().reported(), [id]));
     Ok(region_list::select(search, &session.limits().region_passes, limit, select).await)
 }
 

@@ -40,10 +40,10 @@ fn rules(max_replicas: usize, learners: &[(u64, u64, i64)]) -> ReplicaRules {
     ReplicaRules(Arc::new(ResolvedRules::new(written, configured, false, &[])))
 }
 
-fn sifted(summaries: &mut RegionSummaries, sieve: &Sieve) -> Vec<KeyRange> {
+fn all_matching(summaries: &mut RegionSummaries, filter: &RangeFilter) -> Vec<KeyRange> {
     let (mut all, mut next) = (Vec::new(), Some(Bytes::new()));
     while let Some(from) = next {
-        let (ranges, rest) = summaries.sift(sieve, &from);
+        let (ranges, rest) = summaries.matching_ranges(filter, &from);
         all.extend(ranges);
         next = rest;
     }
@@ -164,34 +164,34 @@ impl Cluster {
 
 type IsWanted<'a> = &'a dyn Fn(&RegionView) -> bool;
 
-/// Checks that each sieve leads to the Regions that a pass over all of them finds.
+/// Checks that each filter leads to the Regions that a pass over all of them finds.
 fn check_searches(summaries: &mut RegionSummaries, all: &[RegionView], rules: &ReplicaRules) {
     let reader = summaries.reader.clone();
     let replicas = |view: &RegionView| rules.0.list_at(&view.meta.start_key).replicas;
     let is_on = |view: &RegionView, store| view.meta.peers.iter().any(|peer| peer.store == StoreId(store));
-    let on_stores = |stores: &[u64]| Sieve::on_stores(&reader, stores.iter().copied().map(StoreId));
-    let searches: [(Sieve, IsWanted<'_>); 9] = [
-        (Sieve::UNHEALTHY_PEERS, &|view| !view.pending.is_empty()),
-        (Sieve::LEARNERS, &|view| view.meta.peers.iter().any(|peer| peer.role == PeerRole::Learner)),
-        (Sieve::too_few_peers(rules.clone()), &|view| view.meta.peers.len() < replicas(view)),
-        (Sieve::too_many_peers(rules.clone()), &|view| view.meta.peers.len() > replicas(view)),
+    let on_stores = |stores: &[u64]| RangeFilter::on_stores(&reader, stores.iter().copied().map(StoreId));
+    let searches: [(RangeFilter, IsWanted<'_>); 9] = [
+        (RangeFilter::UNHEALTHY_PEERS, &|view| !view.pending.is_empty()),
+        (RangeFilter::LEARNERS, &|view| view.meta.peers.iter().any(|peer| peer.role == PeerRole::Learner)),
+        (RangeFilter::too_few_peers(rules.clone()), &|view| view.meta.peers.len() < replicas(view)),
+        (RangeFilter::too_many_peers(rules.clone()), &|view| view.meta.peers.len() > replicas(view)),
         (on_stores(&[3]), &|view| is_on(view, 3)),
         (on_stores(&[4]), &|view| is_on(view, 4)),
         (on_stores(&[4, 5, 9]), &|view| is_on(view, 4) || is_on(view, 5)),
-        (Sieve::at_most(9), &|view| view.size_mib() <= 9),
-        (Sieve::at_least(150, 3_000), &|view| view.size_mib() >= 150 || view.keys >= 3_000),
+        (RangeFilter::at_most(9), &|view| view.size_mib() <= 9),
+        (RangeFilter::at_least(150, 3_000), &|view| view.size_mib() >= 150 || view.keys >= 3_000),
     ];
-    for (sieve, is_wanted) in searches {
+    for (filter, is_wanted) in searches {
         let mut found = Vec::new();
-        for range in sifted(summaries, &sieve) {
-            let look = |region: &RegionRef<'_>| found.extend(Some(region.view()).filter(is_wanted));
-            assert_eq!(reader.region_refs_within(b"", &range, Some(&sieve), look, || true), None);
+        for range in all_matching(summaries, &filter) {
+            let visit = |region: &RegionRef<'_>| found.extend(Some(region.view()).filter(is_wanted));
+            assert_eq!(reader.region_refs_within(b"", &range, Some(&filter), visit, || true), None);
         }
-        assert!(found.iter().eq(all.iter().filter(|view| is_wanted(view))), "{sieve:?}");
+        assert!(found.iter().eq(all.iter().filter(|view| is_wanted(view))), "{filter:?}");
     }
     let holes =
         |ranges: &[KeyRange]| ranges.iter().flat_map(|range| reader.holes_within(range)).collect::<Vec<_>>();
-    assert_eq!(holes(&sifted(summaries, &Sieve::HOLES)), holes(&[KeyRange::default()]));
+    assert_eq!(holes(&all_matching(summaries, &RangeFilter::HOLES)), holes(&[KeyRange::default()]));
 }
 
 proptest! {
@@ -215,8 +215,8 @@ proptest! {
                 prop_assert_eq!(counted(&mut kept, &start, &end), inside.count() as u64);
             }
             let mut new = RegionSummaries::new(reader.clone());
-            let sieve = Sieve::too_few_peers(rules.clone());
-            prop_assert_eq!(sifted(&mut kept, &sieve), sifted(&mut new, &sieve));
+            let filter = RangeFilter::too_few_peers(rules.clone());
+            prop_assert_eq!(all_matching(&mut kept, &filter), all_matching(&mut new, &filter));
             prop_assert_eq!(&kept.parts, &new.parts);
             for (part, at) in (0..new.parts.len()).flat_map(|part| (0..256).map(move |at| (part, at))) {
                 if at < new.fences.pages_in(part) {
@@ -236,7 +236,7 @@ fn a_small_change_outdates_only_the_summary_of_its_page() {
     let mut cluster = Cluster { index: loaded(), version: 2, max_replicas: 3, learners };
     let mut kept = RegionSummaries::new(cluster.index.reader());
     let mut outdated_by = |change: Change| {
-        sifted(&mut kept, &Sieve::too_few_peers(rules(3, &cluster.learners)));
+        all_matching(&mut kept, &RangeFilter::too_few_peers(rules(3, &cluster.learners)));
         cluster.apply(change);
         kept.follow_index();
         kept.follow_rules(&rules(3, &cluster.learners).0);
@@ -246,8 +246,8 @@ fn a_small_change_outdates_only_the_summary_of_its_page() {
     assert_eq!(outdated_by(Change::Counters { at: 5_000, mib: 20, keys: 1_001 }), 1);
     assert_eq!(outdated_by(Change::Pending { at: 5_000, is_pending: true }), 1);
     assert_eq!(outdated_by(Change::AddRule { start: 5_000, width: 4, learners: 1 }), 1);
-    assert_eq!(sifted(&mut kept, &Sieve::UNHEALTHY_PEERS).len(), 1);
-    assert_eq!(kept.sift(&Sieve::LEARNERS, &Bytes::new()), (Vec::new(), None));
+    assert_eq!(all_matching(&mut kept, &RangeFilter::UNHEALTHY_PEERS).len(), 1);
+    assert_eq!(kept.matching_ranges(&RangeFilter::LEARNERS, &Bytes::new()), (Vec::new(), None));
 }
 
 #[test]
@@ -265,10 +265,10 @@ fn summaries_that_were_computed_during_splits_and_merges_end_up_right() {
             }
         });
         while !writer.is_finished() {
-            sifted(&mut kept, &Sieve::HOLES);
+            all_matching(&mut kept, &RangeFilter::HOLES);
         }
     });
     let mut new = RegionSummaries::new(reader);
-    assert_eq!(sifted(&mut kept, &Sieve::HOLES), sifted(&mut new, &Sieve::HOLES));
+    assert_eq!(all_matching(&mut kept, &RangeFilter::HOLES), all_matching(&mut new, &RangeFilter::HOLES));
     assert_eq!(kept.parts, new.parts);
 }

@@ -114,7 +114,7 @@ impl Case {
     }
 
     /// The case of a store by its present load. None if the store needs none.
-    pub fn judged(cluster: &Cluster, store: StoreId, known: Option<Case>, now: Time) -> Option<Case> {
+    pub fn evaluate(cluster: &Cluster, store: StoreId, known: Option<Case>, now: Time) -> Option<Case> {
         let (share, gauge) = (cluster.shares.get(store)?, cluster.heat.gauge(store)?);
         let recent = known.as_ref().filter(|case| now.ms_since(case.changed) < STALLED_MS);
         let (mut sides, mut urgency) = (Sides::default(), 0.0_f64);
@@ -265,13 +265,13 @@ impl Case {
     /// The changes of this kind that help with the present loads, the best first.
     fn ranked(&self, cluster: &Cluster, action: HotAction) -> Vec<Ranked> {
         let of_kind = self.choices.iter().filter(|choice| choice.change.action == action);
-        let mut ranked: Vec<_> = of_kind.filter_map(|choice| self.judge(cluster, choice)).collect();
+        let mut ranked: Vec<_> = of_kind.filter_map(|choice| self.rank_choice(cluster, choice)).collect();
         ranked.sort_by(|a, b| b.gain.total_cmp(&a.gain));
         ranked
     }
 
     /// None if the choice does not help.
-    fn judge(&self, cluster: &Cluster, choice: &Choice) -> Option<Ranked> {
+    fn rank_choice(&self, cluster: &Cluster, choice: &Choice) -> Option<Ranked> {
         let Choice { change, in_return, load, notable, moves_leader, .. } = choice;
         let (giver, taker) = (cluster.shares.get(change.from)?, cluster.shares.get(change.to)?);
         let (given, taken) = (cluster.virtual_load(change.from), cluster.virtual_load(change.to));

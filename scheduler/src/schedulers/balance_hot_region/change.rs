@@ -93,7 +93,7 @@ impl HotChange {
     /// The Region and the steps that change it. A new peer still has ID 0.
     fn steps(&self, cluster: &Cluster, now: Time) -> Result<(Slot, RegionView, Vec<Step>), Refusal> {
         let slot = cluster.index.find(self.region).ok_or(Refusal::UnknownRegion(self.region))?;
-        if cluster.index.line(slot).has(flag::OPERATOR) {
+        if cluster.index.counters(slot).has(flag::OPERATOR) {
             return Err(Refusal::OperatorRuns(self.region));
         }
         let view = cluster.index.view(slot);

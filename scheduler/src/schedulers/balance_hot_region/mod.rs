@@ -16,8 +16,8 @@ use crate::operator::{OperatorController, OperatorKind};
 use crate::refusal::Refusal;
 use case::{Case, Outcome};
 
-/// Time between two judgements of all stores in ms.
-const JUDGE_MS: u64 = 1_000;
+/// Time between two evaluations of all stores in ms.
+const EVALUATE_MS: u64 = 1_000;
 /// The searches of one run look at about this many Regions, because heartbeats wait meanwhile.
 const REGIONS_PER_RUN: usize = 32_768;
 /// Time between two heartbeats of a store in ms.
@@ -34,20 +34,20 @@ pub(super) struct BalanceHotRegion {
     resting: BTreeMap<RegionId, Time>,
     /// The stores for whose limits a change waits.
     reserved: BTreeSet<StoreId>,
-    judge_at: Time,
+    evaluate_at: Time,
 }
 
 impl BalanceHotRegion {
     /// Brings the shares of all stores up to date. Other decisions use them too, so this does not depend on the scheduler.
-    pub fn judge(&mut self, cluster: &mut Cluster, now: Time, targets: &Targets) {
-        if now < self.judge_at {
+    pub fn evaluate(&mut self, cluster: &mut Cluster, now: Time, targets: &Targets) {
+        if now < self.evaluate_at {
             return;
         }
-        self.judge_at = now.after_ms(JUDGE_MS);
+        self.evaluate_at = now.after_ms(EVALUATE_MS);
         cluster.share_load(targets.capacities(cluster, now).into_iter());
         self.resting.retain(|_, until| now < *until);
         let mut known = std::mem::take(&mut self.cases);
-        let case = |(store, _)| Some((store, Case::judged(cluster, store, known.remove(&store), now)?));
+        let case = |(store, _)| Some((store, Case::evaluate(cluster, store, known.remove(&store), now)?));
         self.cases = cluster.shares.iter().filter_map(case).collect();
     }
 
@@ -109,9 +109,9 @@ impl BalanceHotRegion {
         check_runs(control, now).is_ok() && self.cases.values().any(Case::is_undecided)
     }
 
-    /// Judges and searches again immediately, because the cluster has changed. Running operators continue.
+    /// Evaluates and searches again immediately, because the cluster has changed. Running operators continue.
     pub fn drop_plan(&mut self) {
-        self.judge_at = Time(0);
+        self.evaluate_at = Time(0);
         self.cases.values_mut().for_each(Case::search_again);
     }
 

@@ -142,7 +142,7 @@ impl Search<'_> {
             let (from, to) = (given.change.to, store);
             let exchange = |(slot, _, returned): &(Slot, StoreId, Measures)| {
                 let load = given.load - *returned;
-                let (region, least) = (cluster.index.line(*slot).id(), cluster.notable_load(store));
+                let (region, least) = (cluster.index.counters(*slot).id(), cluster.notable_load(store));
                 let notable = std::array::from_fn(|m| given.notable[m] && load[m] >= least[m]);
                 let in_return = Some(HotChange { region, from, to, ..given.change });
                 measures.iter().any(|m| notable[*m]).then_some(Choice { in_return, load, notable, ..*given })
@@ -164,7 +164,7 @@ impl Search<'_> {
         let (cluster, index) = (self.cluster, &self.cluster.index);
         let Some(list) = index.store(store).map(|lists| lists.role(role)) else { return Vec::new() };
         *self.budget = self.budget.saturating_sub(list.count as usize);
-        let is_hot = |slot: &Slot| index.line(*slot).has(flag::HOT);
+        let is_hot = |slot: &Slot| index.counters(*slot).has(flag::HOT);
         let slots =
             list.all(0).filter(is_hot).chain(list.sample(cluster.rotation).filter(|slot| !is_hot(slot)));
         let weighed = |slot: Slot| {
@@ -185,9 +185,9 @@ impl Search<'_> {
 
     /// False if a repair or another scheduler decides where the Region belongs.
     fn is_free(&self, slot: Slot) -> bool {
-        let line = self.cluster.index.line(slot);
-        !line.has(flag::OPERATOR)
-            && !self.cluster.awaits_repair(line.id())
+        let counters = self.cluster.index.counters(slot);
+        !counters.has(flag::OPERATOR)
+            && !self.cluster.awaits_repair(counters.id())
             && !self.cluster.is_in_spread_range(slot)
     }
 
@@ -200,7 +200,7 @@ impl Search<'_> {
         let is_large = |m: &usize| {
             load[*m] > least[*m] && cluster.shares.get(store).and_then(|it| it.level(load, *m)) > Some(most)
         };
-        cluster.heat.split_key(cluster.index.line(slot).id()).is_some() && measures.iter().any(is_large)
+        cluster.heat.split_key(cluster.index.counters(slot).id()).is_some() && measures.iter().any(is_large)
     }
 
     fn add_transfer(&mut self, slot: Slot, footprint: &Footprint, to: StoreId) {
@@ -217,7 +217,7 @@ impl Search<'_> {
         load: Measures,
         moves_leader: bool,
     ) {
-        let (region, least) = (self.cluster.index.line(slot).id(), self.cluster.notable_load(from));
+        let (region, least) = (self.cluster.index.counters(slot).id(), self.cluster.notable_load(from));
         let notable = std::array::from_fn(|m| load[m] > 0.0 && load[m] >= least[m]);
         let change = HotChange { region, kind: LoadKind::Read, from, to, action };
         let load = self.in_proportion(from, load);
@@ -244,7 +244,7 @@ impl Search<'_> {
 /// The load of all Regions of a store. A sample stands for those that are not hot.
 fn sum_of_regions(cluster: &Cluster, store: StoreId, budget: &mut usize) -> Measures {
     let (index, mut sum) = (&cluster.index, Measures::default());
-    let is_hot = |slot: &Slot| index.line(*slot).has(flag::HOT);
+    let is_hot = |slot: &Slot| index.counters(*slot).has(flag::HOT);
     let load = |slot| Some(cluster.heat.footprint(slot, index)?.on(store));
     for list in ListRole::ALL.into_iter().filter_map(|role| Some(index.store(store)?.role(role))) {
         *budget = budget.saturating_sub(list.count as usize);

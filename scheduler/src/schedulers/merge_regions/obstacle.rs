@@ -80,8 +80,10 @@ impl MergeRegions {
             let around =
                 [Some(left), Some(right), before(&cluster.index, left), after(&cluster.index, right)];
             let new = around.into_iter().flatten().find(|slot| candidate(*slot).is_new);
-            let split = new
-                .map(|new| MergeObstacle::RecentSplit { region: cluster.index.line(new).id(), interval_ms });
+            let split = new.map(|new| MergeObstacle::RecentSplit {
+                region: cluster.index.counters(new).id(),
+                interval_ms,
+            });
             // Waiting for the interval does not help against the other obstacles, so they come first.
             match pair_obstacle(cluster, now, &candidate(left), &candidate(right)).or(split) {
                 Some(obstacle) => obstacles.push(obstacle),
@@ -101,14 +103,14 @@ fn pair_obstacle(
     right: &MergeCandidate,
 ) -> Option<MergeObstacle> {
     let config = &cluster.config;
-    let id = |region: &MergeCandidate| cluster.index.line(region.slot).id();
+    let id = |region: &MergeCandidate| cluster.index.counters(region.slot).id();
     if left.fits(right, cluster) {
         let checked = check_tables(cluster, left.slot, right.slot)
             .and_then(|()| check_merge(cluster, now, Cause::MergeRegion, left.slot, right.slot));
         return checked.err().map(MergeObstacle::Refused);
     }
     for region in [left, right] {
-        if cluster.index.line(region.slot).has(flag::OPERATOR) {
+        if cluster.index.counters(region.slot).has(flag::OPERATOR) {
             return Some(MergeObstacle::Refused(Refusal::OperatorRuns(id(region))));
         } else if cluster.is_placed_by_load(region.slot) {
             return Some(MergeObstacle::Hot(id(region)));

@@ -24,7 +24,7 @@ fn a_silent_store_is_one_finding_with_its_count_and_time() {
 }
 
 #[test]
-fn evicted_leaders_are_reported_when_no_store_is_left_for_them() {
+fn evicted_leaders_are_reported_when_no_store_survives_for_them() {
     let evicting = |stores: &[u64]| {
         let all_keys = |store: &u64| (StoreId(*store), vec![KeyRange::default()]);
         let evict_leaders = stores.iter().map(all_keys).collect();
@@ -77,7 +77,7 @@ fn stores_with_a_long_heartbeat_interval_get_two_of_them_but_a_single_stall_chan
 }
 
 #[test]
-fn a_small_disk_is_full_once_only_the_reserve_of_tikv_is_left() {
+fn a_small_disk_is_full_once_only_the_reserve_of_tikv_survives() {
     let is_full = |capacity_gib: u64, available_gib: u64| {
         let mut scene = Scene::new(3, 5);
         let (capacity_bytes, available_bytes) = (capacity_gib << 30, available_gib << 30);

@@ -21,7 +21,7 @@ pub enum RegionTrouble {
 
 /// A Region that does not satisfy its rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Judged {
+pub(super) struct Classified {
     /// None when the Region only waits for a drain, or for a store that its rule allows.
     pub trouble: Option<RegionTrouble>,
     pub kinds: TroubleKinds,
@@ -50,7 +50,11 @@ const CONF_VER_FIRST_MAX: u64 = 2;
 
 /// Returns the problem of a Region with its cause. None when the Region satisfies its rules. `lacks_stores` says whether
 /// too few stores match one of its rules for voters.
-pub(super) fn judge(fit: &RegionFit, conf_ver: u64, lacks_stores: impl Fn() -> bool) -> Option<Judged> {
+pub(super) fn classify(
+    fit: &RegionFit,
+    conf_ver: u64,
+    lacks_stores: impl Fn() -> bool,
+) -> Option<Classified> {
     let kinds = fit.kinds();
     if kinds.is_empty() {
         return None;
@@ -82,7 +86,7 @@ pub(super) fn judge(fit: &RegionFit, conf_ver: u64, lacks_stores: impl Fn() -> b
     };
     let is_silent = |lost: &Lost| matches!(lost.cause, RegionCause::Store(..));
     let also = first.filter(|_| !voters.has_majority).map(|lost| lost.store);
-    Some(Judged {
+    Some(Classified {
         trouble,
         kinds,
         cause: blamed.map(|lost| lost.cause).or(other),

@@ -61,7 +61,10 @@ pub use forecast::{
     StoreLoad, UnplacedRegion,
 };
 pub use heat::HotPeer;
-pub use index::{RangeFilter, RegionReader, RegionRef, RegionSummaries, ReplicaRules, ScannedRegions};
+pub use index::{
+    RangeFilter, RegionBatch, RegionCursor, RegionReader, RegionRef, RegionSummaries, ReplicaRules,
+    ScannedRegions,
+};
 pub use last_hour::LastHour;
 pub use model::{
     DownPeer, Flow, LimitKind, Load, LoadKind, LoadMeasure, NodeState, OnRecord, OperatorId, Peer, PeerId,

@@ -1,12 +1,11 @@
 //! Finds out whether stores may stop: every Region must keep a majority of voters that work and are not on hold.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use smallvec::SmallVec;
 
 use crate::cluster::REGIONS_REPORT_MS;
-use crate::index::{Page, RegionReader, StoreSlot};
+use crate::index::{RegionReader, RegionRef};
 use crate::model::{Peer, PeerId, PeerRole, RegionId, StoreHealth, StoreId, Time};
 use crate::operator::Step;
 use crate::placement::StoreStatus;
@@ -89,7 +88,7 @@ impl StopInput {
     #[must_use]
     pub fn check(&self, stores: &BTreeSet<StoreId>, batch_max: usize) -> StopVerdict {
         let mut lagging: BTreeSet<PeerId> = BTreeSet::new();
-        self.reader.each_unhealthy(|_, peers| {
+        self.reader.each_unhealthy(|peers| {
             lagging.extend(peers.down.iter().map(|down| down.peer).chain(peers.pending.iter().copied()));
         });
         let absence = |peer: &Peer| match self.stores.get(&peer.store) {
@@ -101,18 +100,16 @@ impl StopInput {
             Some(_) | None => Some(Absence::Silent),
         };
         let (mut verdict, mut all_limits) = (StopVerdict::default(), BTreeSet::new());
-        self.reader.walk(b"", b"", |walked| {
-            let (page, store_ids) = (&walked.page, self.reader.store_ids());
-            let is_chosen =
-                |slot: &StoreSlot| store_ids.get(usize::from(slot.0)).is_some_and(|id| stores.contains(id));
-            for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
-                verdict.unknown += u64::from(self.is_unknown(page, at));
-                if entry.is_hole() || !page.stores(at).iter().any(is_chosen) {
+        for batch in self.reader.batches() {
+            for entry in batch.entries() {
+                verdict.unknown += u64::from(entry.is_none_or(|region| self.is_unheard(&region)));
+                let Some(region) = entry.filter(|region| region.stores().any(|id| stores.contains(&id)))
+                else {
                     continue;
-                }
-                let mut peers: Vec<Peer> = page.peers(at, &store_ids).collect();
+                };
+                let mut peers: Vec<Peer> = region.peers().collect();
                 let mut of_region = limits(&peers, stores, absence);
-                if let Some(step) = self.steps.get(&entry.id) {
+                if let Some(step) = self.steps.get(&region.id()) {
                     step.change_roles(&mut peers);
                     of_region.extend(limits(&peers, stores, absence));
                 }
@@ -124,12 +121,11 @@ impl StopInput {
                         peers.iter().filter(|p| p.role != PeerRole::Learner && !stores.contains(&p.store));
                     verdict
                         .named
-                        .push((entry.id, others.filter_map(|p| Some((p.store, absence(p)?))).collect()));
+                        .push((region.id(), others.filter_map(|p| Some((p.store, absence(p)?))).collect()));
                 }
                 all_limits.extend(of_region.into_iter().filter(|_| batch_max > 0));
             }
-            ControlFlow::Continue(())
-        });
+        }
         if verdict.unknown == 0 {
             let is_free = |id: &&StoreId| self.stores.get(id).is_some_and(|store| !store.is_held);
             verdict.batch = batch(stores.iter().filter(is_free), &all_limits, batch_max);
@@ -138,11 +134,8 @@ impl StopInput {
     }
 
     /// A Region that stays silent for longer than all others need to report is idle, so none of its replicas is catching up.
-    fn is_unknown(&self, page: &Page, at: usize) -> bool {
-        let entry = &page.entries()[at];
-        let is_unheard =
-            || self.reader.read_counters(entry.slot, |counters| counters.was_heard_before(self.began));
-        entry.is_hole() || self.now.ms_since(self.began) < REGIONS_REPORT_MS && is_unheard() == Some(true)
+    fn is_unheard(&self, region: &RegionRef<'_>) -> bool {
+        self.now.ms_since(self.began) < REGIONS_REPORT_MS && region.was_heard_before(self.began)
     }
 }
 

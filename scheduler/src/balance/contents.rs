@@ -18,14 +18,10 @@ pub(super) fn contents(cluster: &Cluster) -> Vec<(&ResolvedList, Content)> {
         return vec![(only, Content { regions: index.len() as u64, kib: index.total_weight_kib() })];
     }
     let mut all: Vec<_> = rules.all().iter().map(|list| (list, Content::default())).collect();
-    for page in index.pages() {
-        for (entry, list) in page.entries().iter().zip(rules.lists_of(page)) {
-            if !entry.is_hole() {
-                let content = &mut all[list.index()].1;
-                content.regions += 1;
-                content.kib += index.weight_kib(entry.slot);
-            }
-        }
+    for (slot, list) in index.slots_with_rules(rules) {
+        let content = &mut all[list.index()].1;
+        content.regions += 1;
+        content.kib += index.weight_kib(slot);
     }
     all
 }

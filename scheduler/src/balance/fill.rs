@@ -421,7 +421,7 @@ impl<'a> Fill<'a> {
             lists.resize(no.0 as usize + 1, OnceCell::new());
         }
         let of_page = lists[no.0 as usize].get_or_init(|| {
-            let (start_key, end_key) = (index.page(no).start_key(0), index.page(no).end_key());
+            let (start_key, end_key) = index.page_range(no);
             (!rules.written().crosses(&start_key, end_key)).then(|| rules.list_at(&start_key))
         });
         of_page.unwrap_or_else(|| rules.list_at(&index.start_key(slot)))

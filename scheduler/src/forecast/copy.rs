@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::{ClusterChange, ForecastInput};
@@ -126,16 +125,14 @@ fn usual_capacity(stores: &Stores) -> u64 {
 /// A copy of the Regions, and the highest ID of a Region or peer. Like any reader, it does not disturb the planner.
 fn regions_without(reader: &RegionReader, lost: &[StoreId]) -> (RegionIndex, u64) {
     let mut loader = RegionLoader::new(Time(0), reader.len());
-    let (mut last_id, mut next) = (0_u64, Some(Bytes::new()));
-    while let Some(from) = next {
-        next = reader.region_refs_of_page(&from, b"", |region| {
-            let report = RegionReport { queries: region.queries(), ..settled(region.view(), lost) };
-            last_id =
-                report.meta.peers.iter().map(|peer| peer.id.0).fold(last_id.max(report.meta.id.0), u64::max);
-            // The planner has accepted the same Region, so this does not fail.
-            let _ = loader.push(&report);
-        });
-    }
+    let mut last_id = 0_u64;
+    reader.for_each_region(|region| {
+        let report = RegionReport { queries: region.queries(), ..settled(region.view(), lost) };
+        last_id =
+            report.meta.peers.iter().map(|peer| peer.id.0).fold(last_id.max(report.meta.id.0), u64::max);
+        // The planner has accepted the same Region, so this does not fail.
+        let _ = loader.push(&report);
+    });
     (loader.finish(), last_id)
 }
 

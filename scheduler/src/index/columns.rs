@@ -54,14 +54,14 @@ pub(crate) const HEARTBEAT_UNIT_MS: u64 = 128;
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub(crate) struct Counters {
-    pub id: AtomicU64,
+    pub(super) id: AtomicU64,
     /// Hash of range, epoch, peers and leader. If it is equal, a heartbeat changed only counters.
-    pub fingerprint: AtomicU64,
+    pub(super) fingerprint: AtomicU64,
     /// Stores and roles of up to three peers, see `placement`.
-    pub placement: AtomicU64,
+    pub(super) placement: AtomicU64,
     /// Size of the Region in KiB. At least 1 once it is known.
-    pub size_kib: AtomicU32,
-    pub page: AtomicU32,
+    pub(super) size_kib: AtomicU32,
+    pub(super) page: AtomicU32,
     term: AtomicU32,
     last_heartbeat: AtomicU32,
     keys: Rounded,
@@ -92,8 +92,12 @@ impl Counters {
         u64::from(self.term.load(Relaxed))
     }
 
-    pub fn set_term(&self, term: u64) {
+    pub(super) fn set_term(&self, term: u64) {
         self.term.store(u32::try_from(term).unwrap_or(u32::MAX), Relaxed);
+    }
+
+    pub fn size_kib(&self) -> u32 {
+        self.size_kib.load(Relaxed)
     }
 
     pub fn keys(&self) -> u64 {
@@ -128,7 +132,7 @@ impl Counters {
     }
 
     /// Stores the counters of a heartbeat. `keys` is the number of keys after it.
-    pub fn set_counters(&self, report: &RegionReport, keys: u64, now: Time) {
+    pub(super) fn set_counters(&self, report: &RegionReport, keys: u64, now: Time) {
         let flow = &report.flow;
         self.last_heartbeat.store(u32::try_from(now.0 / HEARTBEAT_UNIT_MS).unwrap_or(u32::MAX), Relaxed);
         self.keys.store(keys);

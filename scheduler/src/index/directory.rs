@@ -39,7 +39,7 @@ pub(crate) struct SharedDirectory {
 }
 
 impl SharedDirectory {
-    pub fn page(&self, no: PageNo) -> Option<Arc<Page>> {
+    pub(super) fn page(&self, no: PageNo) -> Option<Arc<Page>> {
         let (chunk, at) = place(no);
         self.chunks.load().get(chunk)?.pages[at].load_full()
     }

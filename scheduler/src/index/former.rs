@@ -58,7 +58,7 @@ impl Former {
     }
 
     /// The last Region that contained the key.
-    pub fn find(&self, key: &[u8]) -> Option<(Arc<Page>, usize)> {
+    pub(super) fn find(&self, key: &[u8]) -> Option<(Arc<Page>, usize)> {
         let all = self.0.load();
         all.iter().rev().find(|held| held.holds(key)).map(|held| (Arc::clone(&held.page), held.at))
     }

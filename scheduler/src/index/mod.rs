@@ -6,6 +6,7 @@
 //! - The counters of a Region are atomics in one cache line (`columns`). `ids` finds their slot by Region ID.
 //! - Each store has lists of its Regions by role and size (`lists`). They can be derived from the counters, and
 //!   `Index::check` compares both.
+//! - Pages are private to the index. Readers get Regions from lookups (`reader`) and from a cursor (`cursor`).
 //! - Searches and counts use `summaries`, which readers keep. The writer stamps each page whose summary it outdates.
 //! - Order of publishing: a Region that leaves is removed before anything is added. When a page is split, the right
 //!   part is published before the left one. The fence table comes last. A reader that finds a page in change continues
@@ -13,6 +14,7 @@
 
 mod changes;
 mod columns;
+mod cursor;
 mod directory;
 mod draft;
 mod fences;
@@ -34,7 +36,6 @@ mod summaries;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod walk;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,11 +44,13 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use arc_swap::ArcSwap;
 use smallvec::SmallVec;
 
-pub(crate) use columns::{CounterTable, Counters, HEARTBEAT_UNIT_MS, Slot, UnhealthyPeers, flag};
+pub(crate) use columns::{Counters, HEARTBEAT_UNIT_MS, Slot, UnhealthyPeers, flag};
+pub(crate) use cursor::PageVersion;
+pub use cursor::{RegionBatch, RegionCursor};
 pub(crate) use fingerprint::fingerprint;
 pub(crate) use lists::{RoleList, StoreLists, scattered};
 pub(crate) use load::Loading;
-pub(crate) use page::{Page, PageNo, REGION_PEERS_MAX};
+pub(crate) use page::{PageNo, REGION_PEERS_MAX};
 pub(crate) use peer_edits::PeerEdits;
 pub(crate) use placement::{ListRole, Replicas, StoreSlot};
 pub use reader::RegionReader;
@@ -56,7 +59,6 @@ pub use summaries::RegionSummaries;
 pub use summary::{RangeFilter, ReplicaRules};
 #[cfg(test)]
 pub(crate) use tests::report;
-pub(crate) use walk::Walked;
 
 use changes::Changes;
 use columns::{Columns, SharedColumns};
@@ -64,12 +66,14 @@ use directory::{Directory, SharedDirectory};
 use draft::Draft;
 use fences::Fences;
 use ids::{Ids, SharedIds};
+use page::Page;
 use reader::{Shared, bare_view, fill_counters};
 use splice::RangePlace;
 
 use crate::config::KeyRange;
 use crate::model::{RegionEpoch, RegionId, RegionReport, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
+use crate::rules::{ListNo, ResolvedRules};
 use crate::store_map::StoreMap;
 
 /// Minimum weight of a Region in KiB, because the Raft group of an empty Region has a cost too. tikv/pd counts the
@@ -246,7 +250,7 @@ impl Index {
     }
 
     pub fn weight_kib(&self, slot: Slot) -> u64 {
-        weight(self.counters(slot).size_kib.load(Relaxed))
+        weight(self.counters(slot).size_kib())
     }
 
     /// The queries in the Region's last heartbeat.
@@ -299,17 +303,25 @@ impl Index {
     }
 
     /// All pages in key order. Each has at least one entry.
-    pub fn pages(&self) -> impl Iterator<Item = &Page> {
+    fn pages(&self) -> impl Iterator<Item = &Page> {
         self.fences.pages().map(move |no| self.directory.page(no).as_ref())
     }
 
-    /// The page with this number. The counters of a Region have the number of its page.
-    pub fn page(&self, no: PageNo) -> &Page {
-        self.directory.page(no)
+    /// The slots of all Regions in key order, each with its rule list.
+    pub fn slots_with_rules<'a>(&'a self, rules: &'a ResolvedRules) -> impl Iterator<Item = (Slot, ListNo)> {
+        let entries =
+            self.pages().flat_map(|page| page.entries().iter().zip(page.rule_lists(rules, 0..page.len())));
+        entries.filter(|(entry, _)| !entry.is_hole()).map(|(entry, list)| (entry.slot, list))
+    }
+
+    /// The start and end key of the page with this number, which the counters of a Region have.
+    pub fn page_range(&self, no: PageNo) -> (bytes::Bytes, &[u8]) {
+        let page = self.directory.page(no);
+        (page.start_key(0), page.end_key())
     }
 
     /// The page whose range contains the key.
-    pub fn page_at(&self, key: &[u8]) -> &Page {
+    fn page_at(&self, key: &[u8]) -> &Page {
         self.directory.page(self.fences.page_of(key))
     }
 
@@ -321,6 +333,28 @@ impl Index {
         let slots = page.entries()[from..].iter().filter(|e| !e.is_hole()).map(|e| e.slot).collect();
         let end = page.end_key();
         (slots, (!end.is_empty()).then(|| bytes::Bytes::copy_from_slice(end)))
+    }
+
+    /// Like [`Index::page_from`], but for the Regions whose start key lies in a group of adjacent keys, such as a table.
+    /// Also returns the size of the page, as a measure of the work. The key is empty at the end.
+    pub fn grouped_page_from<G: Copy + PartialEq>(
+        &self,
+        key: &[u8],
+        buffer: &mut Vec<u8>,
+        group_of: impl Fn(&[u8]) -> Option<G>,
+    ) -> (Vec<(G, Slot)>, usize, bytes::Bytes) {
+        let page = self.page_at(key);
+        let mut group_at = |at: usize| {
+            page.copy_start_key(at, buffer);
+            group_of(buffer)
+        };
+        let (first, last) = (page.find(key).unwrap_or(0), page.len() - 1);
+        // Decoding a key is expensive, and most pages lie within one group.
+        let shared = group_at(first).filter(|group| group_at(last) == Some(*group));
+        let regions = (first..=last).filter(|at| !page.entries()[*at].is_hole());
+        let grouped =
+            regions.filter_map(|at| Some((shared.or_else(|| group_at(at))?, page.entries()[at].slot)));
+        (grouped.collect(), page.len(), bytes::Bytes::copy_from_slice(page.end_key()))
     }
 
     /// A Region whose last heartbeat came before this time.
@@ -339,7 +373,7 @@ impl Index {
     pub fn put_counters(&mut self, slot: Slot, report: &RegionReport, now: Time) {
         let counters = self.columns.counters(slot);
         let keys = keys_after(counters, report);
-        let (old, new) = (counters.size_kib.load(Relaxed), size_kib(report.size_bytes));
+        let (old, new) = (counters.size_kib(), size_kib(report.size_bytes));
         let summarised = (new != old || keys != counters.keys()).then(|| summary::coarse_counters(counters));
         counters.set_counters(report, keys, now);
         if report.term > 0 {
@@ -463,7 +497,7 @@ impl Index {
     ) {
         let before = self.replicas(slot);
         self.count_pending(slot, false);
-        let (old, new) = (self.counters(slot).size_kib.load(Relaxed), size_kib(report.size_bytes));
+        let (old, new) = (self.counters(slot).size_kib(), size_kib(report.size_bytes));
         if new != 0 && new != old {
             self.set_size(slot, old, new);
         }
@@ -510,7 +544,7 @@ impl Index {
         if report.term > 0 {
             counters.set_term(report.term);
         }
-        let size = match (size_kib(report.size_bytes), counters.size_kib.load(Relaxed)) {
+        let size = match (size_kib(report.size_bytes), counters.size_kib()) {
             // The size was never computed. Count the Region as empty.
             (0, 0) => WEIGHT_KIB_MIN as u32,
             (0, inherited) => inherited,

@@ -12,6 +12,7 @@ use super::draft::Draft;
 use super::peer_ids::PeerIds;
 use super::placement::StoreSlot;
 use crate::model::{Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, StoreId};
+use crate::rules::{ListNo, ResolvedRules};
 
 /// Entries per page. With more, each change copies more. With fewer, there are more pages.
 pub(crate) const PAGE_ENTRIES_MAX: usize = 128;
@@ -24,7 +25,7 @@ pub(crate) struct PageNo(pub u32);
 
 /// An entry without its keys.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Entry {
+pub(super) struct Entry {
     /// 0 for a hole.
     pub id: RegionId,
     pub epoch: RegionEpoch,
@@ -51,7 +52,7 @@ pub(super) struct Keys {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Page {
+pub(super) struct Page {
     pub(super) keys: Arc<Keys>,
     pub(super) entries: Box<[Entry]>,
     pub(super) peers: PeerIds,
@@ -198,6 +199,29 @@ impl Page {
     /// The numbers of the Region's stores, in the order of its peers.
     pub fn stores(&self, at: usize) -> &[StoreSlot] {
         &self.stores[self.peer_range(at)]
+    }
+
+    /// The numbers of the Region's stores, if all its peers are voters outside a joint change.
+    pub fn plain_voters(&self, at: usize) -> Option<&[StoreSlot]> {
+        let peers = self.peer_range(at);
+        self.roles[peers.clone()].iter().all(|role| is_voter(*role)).then(|| &self.stores[peers])
+    }
+
+    /// The rule list of each of these entries. It searches the rules once per border, not once per Region.
+    pub fn rule_lists<'a>(
+        &'a self,
+        rules: &'a ResolvedRules,
+        entries: std::ops::Range<usize>,
+    ) -> impl Iterator<Item = ListNo> {
+        let start = self.start_key(0);
+        let mut borders = rules.written().split_keys(&start, self.end_key()).peekable();
+        let mut list = rules.list_no(&start);
+        entries.map(move |at| {
+            while let Some(border) = borders.next_if(|border| self.compare_start(at, border).is_ge()) {
+                list = rules.list_no(border);
+            }
+            list
+        })
     }
 
     /// True when a peer of the Region is a witness.
@@ -403,7 +427,7 @@ pub(super) fn pack_role(peer: &Peer) -> u8 {
 }
 
 /// True for a voter outside a joint change. It may be a witness.
-pub(super) fn is_voter(packed: u8) -> bool {
+fn is_voter(packed: u8) -> bool {
     packed & 3 == 0
 }
 

@@ -1,13 +1,13 @@
 //! Lock-free Region lookups for threads other than the planner's.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use arc_swap::ArcSwap;
 
 use super::changes::Changes;
-use super::columns::{SharedColumns, flag};
+use super::columns::{CounterTable, Counters, SharedColumns, Slot, UnhealthyPeers, flag};
 use super::directory::SharedDirectory;
 use super::fences::Fences;
 use super::former::Former;
@@ -74,11 +74,8 @@ impl RegionReader {
     /// True when the Region is one of the hottest of a store. Only the reader of a running planner knows this.
     #[must_use]
     pub fn is_hot(&self, id: RegionId) -> bool {
-        let columns = &self.shared.columns;
-        let is_it = |slot| columns.with_counters(slot, |counters, _| counters.id() == id).unwrap_or(false);
-        let slot = self.shared.ids.find(id, is_it);
-        slot.and_then(|slot| columns.with_counters(slot, |counters, _| counters.has(flag::HOT)))
-            .unwrap_or(false)
+        let is_hot = |slot| self.shared.columns.with_counters(slot, |counters, _| counters.has(flag::HOT));
+        self.slot_of(id).and_then(is_hot).unwrap_or(false)
     }
 
     /// Regions in key order, from the one that contains `start_key` up to `end_key`, at most `limit`. An empty
@@ -104,6 +101,42 @@ impl RegionReader {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// The IDs of the stores, indexed by their numbers.
+    pub(crate) fn store_ids(&self) -> Arc<Vec<StoreId>> {
+        self.shared.store_ids.load_full()
+    }
+
+    pub(crate) fn counter_table(&self) -> CounterTable {
+        self.shared.columns.table()
+    }
+
+    /// Calls `each` for all Regions with peers that are down or pending.
+    pub(crate) fn each_unhealthy(&self, mut each: impl FnMut(&UnhealthyPeers)) {
+        self.shared.columns.each_unhealthy(|_, peers| each(peers));
+    }
+
+    /// The Regions with peers that are down or pending, by their page and sorted by ID.
+    pub(crate) fn unhealthy_by_page(&self) -> BTreeMap<PageNo, Vec<(RegionId, Arc<UnhealthyPeers>)>> {
+        let (columns, mut by_page) = (&self.shared.columns, BTreeMap::<_, Vec<_>>::new());
+        columns.each_unhealthy(|slot, peers| {
+            if let Some((id, no)) = columns.with_counters(slot, |it, _| (it.id(), it.page())) {
+                by_page.entry(no).or_default().push((id, Arc::clone(peers)));
+            }
+        });
+        by_page.values_mut().for_each(|regions| regions.sort_unstable_by_key(|(id, _)| *id));
+        by_page
+    }
+
+    /// The page of this Region, according to its counters.
+    pub(crate) fn page_of_region(&self, id: RegionId) -> Option<PageNo> {
+        self.shared.columns.with_counters(self.slot_of(id)?, |counters, _| counters.page())
+    }
+
+    fn slot_of(&self, id: RegionId) -> Option<Slot> {
+        let columns = &self.shared.columns;
+        self.shared.ids.find(id, |slot| columns.with_counters(slot, |it, _| it.id() == id).unwrap_or(false))
     }
 
     /// Repeats a lookup until it finds a consistent state.
@@ -157,13 +190,8 @@ impl RegionReader {
             return None;
         }
         self.again(|| {
-            let columns = &self.shared.columns;
-            let is_it =
-                |slot| columns.with_counters(slot, |counters, _| counters.id() == id).unwrap_or(false);
-            let Some(slot) = self.shared.ids.find(id, is_it) else {
-                return Some(None);
-            };
-            let mut no = columns.with_counters(slot, |counters, _| counters.page())?;
+            let Some(slot) = self.slot_of(id) else { return Some(None) };
+            let mut no = self.shared.columns.with_counters(slot, |counters, _| counters.page())?;
             for _ in 0..HOPS_MAX {
                 let page = self.page(no)?;
                 if let Some(at) = page.find_id(id) {
@@ -237,20 +265,20 @@ impl RegionReader {
     }
 }
 
-pub(crate) fn bare_view(page: &Page, at: usize, store_ids: &[StoreId]) -> RegionView {
+pub(super) fn bare_view(page: &Page, at: usize, store_ids: &[StoreId]) -> RegionView {
     RegionView { meta: page.meta(at, store_ids), leader: page.leader(at, store_ids), ..RegionView::default() }
 }
 
-pub(crate) fn fill_counters(
+pub(super) fn fill_counters(
     view: &mut RegionView,
-    counters: &super::columns::Counters,
-    unhealthy_peers: Option<&super::columns::UnhealthyPeers>,
+    counters: &Counters,
+    unhealthy_peers: Option<&UnhealthyPeers>,
 ) {
     view.term = counters.term();
     view.flow = counters.flow();
     view.interval_s = counters.interval_s();
     view.cpu_percent = counters.cpu_percent();
-    view.size_bytes = u64::from(counters.size_kib.load(Relaxed)) << 10;
+    view.size_bytes = u64::from(counters.size_kib()) << 10;
     view.keys = counters.keys();
     view.last_heartbeat = counters.last_heartbeat();
     if let Some(unhealthy_peers) = unhealthy_peers {

@@ -1,30 +1,28 @@
-//! Reads all Regions without copying them, for lists by store or kind, for the largest Regions, and for sums. A page is
-//! kept only while its Regions are read, so that a million Regions cost little memory and none of the planner's time.
+//! Reads Regions in place, so that a pass over a million of them costs little memory and none of the planner's time.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::columns::{CounterTable, Counters, flag};
+use super::columns::{CounterTable, Counters, UnhealthyPeers, flag};
+use super::cursor::{RegionBatch, RegionCursor};
 use super::page::{Entry, Page};
+use super::placement::StoreSlot;
 use super::reader::{RegionReader, fill_counters};
-use super::summary::RangeFilter;
-use super::walk::Walked;
 use crate::config::KeyRange;
-use crate::model::{DownPeer, Flow, Peer, PeerId, Queries, RegionEpoch, RegionId, RegionView, StoreId};
+use crate::model::{DownPeer, Flow, Peer, PeerId, Queries, RegionEpoch, RegionId, RegionView, StoreId, Time};
 use crate::placement::{Placement, TroubleKinds};
 
 /// A Region that is read in place.
 #[derive(Clone, Copy)]
 pub struct RegionRef<'a> {
-    reader: &'a RegionReader,
-    page: &'a Page,
-    at: usize,
-    store_ids: &'a [StoreId],
+    pub(super) reader: &'a RegionReader,
+    pub(super) page: &'a Page,
+    pub(super) at: usize,
+    pub(super) store_ids: &'a [StoreId],
     /// The counters, if many Regions are read. A single Region looks them up only if it needs them.
-    table: Option<&'a CounterTable>,
+    pub(super) table: Option<&'a CounterTable>,
 }
 
 impl<'a> RegionRef<'a> {
@@ -79,7 +77,7 @@ impl<'a> RegionRef<'a> {
     /// Size in MiB as tikv/pd counts it: rounded up, at least 1.
     #[must_use]
     pub fn size_mib(&self) -> u64 {
-        self.counters(|counters| u64::from(counters.size_kib.load(Relaxed)).div_ceil(1 << 10)).max(1)
+        self.counters(|counters| u64::from(counters.size_kib()).div_ceil(1 << 10)).max(1)
     }
 
     /// Approximate number of keys.
@@ -91,9 +89,7 @@ impl<'a> RegionRef<'a> {
     /// The Raft term, the size in KiB and the number of keys, all from one read of the counters.
     #[must_use]
     pub fn term_size_keys(&self) -> (u64, u64, u64) {
-        self.counters(|counters| {
-            (counters.term(), u64::from(counters.size_kib.load(Relaxed)), counters.keys())
-        })
+        self.counters(|counters| (counters.term(), u64::from(counters.size_kib()), counters.keys()))
     }
 
     /// Traffic in the last heartbeat.
@@ -129,27 +125,22 @@ impl<'a> RegionRef<'a> {
     /// The replicas that are reported down, and those that are pending. None when there are neither.
     #[must_use]
     pub fn unhealthy_peers(&self) -> Option<(Vec<DownPeer>, Vec<PeerId>)> {
-        let unhealthy_peers = self.reader.shared.columns.unhealthy_peers(self.entry().slot, self.id())?;
+        let unhealthy_peers = self.shared_unhealthy_peers()?;
         Some((unhealthy_peers.down.clone(), unhealthy_peers.pending.clone()))
     }
 
     /// The ways in which the Region does not satisfy its rule.
     #[must_use]
     pub fn kinds(&self, placement: &Placement) -> TroubleKinds {
-        let unhealthy_peers = self.reader.shared.columns.unhealthy_peers(self.entry().slot, self.id());
-        let fit = placement.fit_if_unhealthy(
-            self.reader,
-            placement.entry(self.page, self.at),
-            self.store_ids,
-            unhealthy_peers.as_deref(),
-        );
+        let (list, unhealthy_peers) = (placement.rules().list_of(self), self.shared_unhealthy_peers());
+        let fit = placement.fit_if_unhealthy(self, list, unhealthy_peers.as_deref());
         fit.map_or_else(TroubleKinds::default, |fit| fit.kinds())
     }
 
     /// True when the replicas and the leader are where the placement rules want them, whether they are healthy or not.
     #[must_use]
     pub fn follows_rules(&self, placement: &Placement) -> bool {
-        placement.is_followed_by(self.reader, (self.page, self.at), self.store_ids)
+        placement.is_followed_by(self)
     }
 
     /// A copy of everything that the index knows about the Region.
@@ -168,31 +159,71 @@ impl<'a> RegionRef<'a> {
         meta.peers.extend(self.peers());
         let filled = self.counters(|counters| {
             let mut filled = RegionView::default();
-            let unhealthy_peers = counters
-                .has(flag::UNHEALTHY_PEERS)
-                .then(|| self.reader.shared.columns.unhealthy_peers(self.entry().slot, meta.id));
+            let unhealthy_peers = counters.has(flag::UNHEALTHY_PEERS).then(|| self.shared_unhealthy_peers());
             fill_counters(&mut filled, counters, unhealthy_peers.flatten().as_deref());
             filled
         });
         *view = RegionView { meta, leader: self.leader(), ..filled };
     }
 
-    fn entry(&self) -> &'a Entry {
-        &self.page.entries()[self.at]
+    /// The position of the Region on its page. It holds for one [`PageVersion`](super::PageVersion).
+    pub(crate) fn position(&self) -> usize {
+        self.at
     }
 
-    /// Reads the counters. Returns the default if the Region was just removed and another one reuses its slot.
+    /// The stores of the peers.
+    pub(crate) fn stores(&self) -> impl Iterator<Item = StoreId> {
+        self.store_slots().iter().filter_map(|slot| self.store_ids.get(usize::from(slot.0)).copied())
+    }
+
+    /// The numbers of the stores, in the order of the peers.
+    pub(crate) fn store_slots(&self) -> &'a [StoreSlot] {
+        self.page.stores(self.at)
+    }
+
+    /// The number of the leader's store. None for an unknown leader.
+    pub(crate) fn leader_slot(&self) -> Option<StoreSlot> {
+        self.store_slots().get(usize::from(self.entry().leader)).copied()
+    }
+
+    /// The numbers of the stores, if all peers are voters outside a joint change.
+    pub(crate) fn plain_voters(&self) -> Option<&'a [StoreSlot]> {
+        self.page.plain_voters(self.at)
+    }
+
+    pub(crate) fn has_witness(&self) -> bool {
+        self.page.has_witness(self.at)
+    }
+
+    /// Like [`RegionRef::unhealthy_peers`], without a copy.
+    pub(crate) fn shared_unhealthy_peers(&self) -> Option<Arc<UnhealthyPeers>> {
+        self.reader.shared.columns.unhealthy_peers(self.entry().slot, self.id())
+    }
+
+    /// True if the last heartbeat came before this time, even if the Region was just removed.
+    pub(crate) fn was_heard_before(&self, time: Time) -> bool {
+        self.read_slot(|counters| counters.was_heard_before(time)) == Some(true)
+    }
+
+    /// Reads the counters. Returns the default if the Region was just removed, because another one may reuse its slot.
     pub(crate) fn counters<T: Default>(&self, read: impl FnOnce(&Counters) -> T) -> T {
-        let entry = self.entry();
-        let read_own = |counters: &Counters| {
+        let found = self.read_slot(|counters| {
             let value = read(counters);
-            (counters.id() == entry.id).then_some(value)
-        };
-        let found = match self.table {
-            Some(table) => table.get(entry.slot).map(read_own),
-            None => self.reader.shared.columns.with_counters(entry.slot, |counters, _| read_own(counters)),
-        };
+            (counters.id() == self.id()).then_some(value)
+        });
         found.flatten().unwrap_or_default()
+    }
+
+    fn read_slot<T>(&self, read: impl FnOnce(&Counters) -> T) -> Option<T> {
+        let slot = self.entry().slot;
+        match self.table {
+            Some(table) => table.get(slot).map(read),
+            None => self.reader.shared.columns.with_counters(slot, |counters, _| read(counters)),
+        }
+    }
+
+    fn entry(&self) -> &'a Entry {
+        &self.page.entries()[self.at]
     }
 }
 
@@ -236,59 +267,32 @@ impl ScannedRegions<'_> {
 }
 
 impl RegionReader {
-    /// Like [`RegionReader::scan`], but the Regions are read in place.
+    /// Like [`RegionReader::scan`], but the Regions are read in place. Unlike a cursor, it keeps all of them, so it can
+    /// replace those that a later, merged Region overlaps.
     #[must_use]
     pub fn scan_refs(&self, start_key: &[u8], end_key: &[u8], limit: usize) -> ScannedRegions<'_> {
         let (mut runs, mut len) = (Vec::<(Arc<Page>, Range<usize>)>::new(), 0);
-        self.walk(start_key, end_key, |Walked { page, from, .. }| {
-            // Regions may merge while the scan goes from one page to the next. The newer Region replaces those that it
-            // overlaps.
+        for RegionBatch { page, entries, .. } in RegionCursor::new(start_key, end_key).batches(self) {
             while let Some((last, run)) = runs.last_mut()
-                && page.compare_start(from, &last.end_key_of(run.end - 1)).is_lt()
+                && page.compare_start(entries.start, &last.end_key_of(run.end - 1)).is_lt()
             {
                 (run.end, len) = (run.end - 1, len - 1);
                 runs.pop_if(|(_, run)| run.start == run.end);
             }
-            let mut at = from;
-            let entries = page.entries().get(from..page.entries_before(end_key)).unwrap_or_default();
-            for regions in entries.split(Entry::is_hole) {
+            let mut at = entries.start;
+            for regions in page.entries()[entries].split(Entry::is_hole) {
                 let taken = regions.len().min(limit - len);
                 if taken > 0 {
                     runs.push((Arc::clone(&page), at..at + taken));
                 }
                 (at, len) = (at + regions.len() + 1, len + taken);
             }
-            if len < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
+            if len == limit {
+                break;
+            }
+        }
         // Loaded after the pages, so that they contain all of their stores and Regions.
         ScannedRegions { reader: self, runs, len, store_ids: self.store_ids(), table: self.counter_table() }
-    }
-
-    /// Reads the Regions that have keys in the range and do not start before `floor`, in key order. It may leave out those
-    /// that `filter` does not look for. If `should_continue` returns false after a page, it returns the key at which to continue.
-    pub fn region_refs_within(
-        &self,
-        floor: &[u8],
-        range: &KeyRange,
-        filter: Option<&RangeFilter>,
-        mut visit: impl FnMut(&RegionRef<'_>),
-        mut should_continue: impl FnMut() -> bool,
-    ) -> Option<Bytes> {
-        let store = filter.and_then(RangeFilter::only_store);
-        self.walk_entries(floor, (&range.start_key, &range.end_key), |page, entries| {
-            // Loaded after the page, so that they contain all of its stores and Regions.
-            let (store_ids, table) = (self.shared.store_ids.load(), self.counter_table());
-            let mut visit_at = |at: usize| {
-                if entries.contains(&at) && !page.entries()[at].is_hole() {
-                    visit(&RegionRef { reader: self, page, at, store_ids: &store_ids, table: Some(&table) });
-                }
-            };
-            match store {
-                Some(store) => page.each_on(store, visit_at),
-                None => entries.clone().for_each(&mut visit_at),
-            }
-            should_continue()
-        })
     }
 
     /// Reads the Region whose range contains `key`. In a hole, it reads the Region that contained the key before, if
@@ -333,7 +337,7 @@ impl RegionReader {
         }
     }
 
-    pub(crate) fn visit_at<T>(
+    fn visit_at<T>(
         &self,
         (page, at): &(Arc<Page>, usize),
         visit: impl FnOnce(&RegionRef<'_>) -> T,
@@ -343,38 +347,6 @@ impl RegionReader {
         is_region
             .then(|| visit(&RegionRef { reader: self, page, at: *at, store_ids: &store_ids, table: None }))
     }
-
-    /// Reads the Regions of one page in key order, at most 128. It starts at the Region that contains `start_key` and
-    /// stops at `end_key`. An empty `end_key` means the end of the key space. Returns the key at which to continue, or
-    /// none at the end.
-    ///
-    /// Regions may merge between two calls. A merged Region that starts before `start_key` is then read again with its
-    /// new range. A caller that must not count it twice compares [`RegionRef::start_key`] with the key at which it
-    /// continued.
-    pub fn region_refs_of_page(
-        &self,
-        start_key: &[u8],
-        end_key: &[u8],
-        mut visit: impl FnMut(&RegionRef<'_>),
-    ) -> Option<Bytes> {
-        let (page, from) = self.again(|| self.locate(start_key))?;
-        // Loaded after the page, so that they contain all of its stores and Regions.
-        let (store_ids, table) = (self.shared.store_ids.load(), self.counter_table());
-        for at in from..page.entries_before(end_key) {
-            if !page.entries()[at].is_hole() {
-                visit(&RegionRef {
-                    reader: self,
-                    page: &page,
-                    at,
-                    store_ids: &store_ids,
-                    table: Some(&table),
-                });
-            }
-        }
-        let next = page.end_key();
-        let is_end = next.is_empty() || !end_key.is_empty() && next >= end_key;
-        (!is_end).then(|| Bytes::copy_from_slice(next))
-    }
 }
 
 #[cfg(test)]
@@ -383,37 +355,7 @@ mod tests {
 
     use super::RegionRef;
     use crate::index::{Index, fingerprint, report};
-    use crate::model::{DownPeer, Peer, RegionId, RegionView, StoreId, Time};
-
-    #[test]
-    fn a_pass_sees_each_region_once_and_in_key_order() {
-        let mut index = Index::new();
-        let key = |n: u64| if n == 0 || n == 1000 { String::new() } else { format!("{n:04}") };
-        for n in 0..1000 {
-            let report = report(n + 1, &key(n), &key(n + 1), (1, 1), &[1 + n % 3, 4]);
-            index.put(&report, fingerprint(&report), Time(1)).unwrap();
-        }
-        let reader = index.reader();
-        let pass = |start: &[u8], end: &[u8]| {
-            let (mut seen, mut on_second, mut next) = (Vec::new(), 0, Some(Bytes::copy_from_slice(start)));
-            while let Some(from) = next {
-                next = reader.region_refs_of_page(&from, end, |region| {
-                    seen.push(region.id().0);
-                    on_second += u32::from(region.peer_on(StoreId(2)).is_some());
-                    assert_eq!(region.view().meta.start_key, region.start_key());
-                    let mut copy = RegionView::default();
-                    region.copy_without_keys(&mut copy);
-                    (copy.meta.start_key, copy.meta.end_key) = (region.start_key(), region.end_key());
-                    assert_eq!(copy, region.view());
-                    assert_eq!(region.leader().store, region.peers().next().unwrap().store);
-                });
-            }
-            (seen, on_second)
-        };
-        assert_eq!(pass(b"", b""), ((1..=1000).collect(), 333));
-        assert_eq!(pass(b"0500", b"0510").0, (501..=510).collect::<Vec<_>>());
-        assert_eq!(pass(b"0500", b"05005").0, [501]);
-    }
+    use crate::model::{DownPeer, Peer, RegionId, RegionView, Time};
 
     #[test]
     fn a_reference_to_a_region_shows_the_same_as_its_copy() {

@@ -1,9 +1,9 @@
 //! What the Regions of a key range have in common, and the test that rules out a range by it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use super::columns::{Counters, flag};
+use super::cursor::RegionCursor;
 use super::page::Page;
 use super::placement::StoreSlot;
 use super::reader::RegionReader;
@@ -32,7 +32,7 @@ fn coarse(value: u64) -> u64 {
 
 /// The size in MiB and the number of keys, as a summary keeps them.
 pub(super) fn coarse_counters(counters: &Counters) -> (u64, u64) {
-    (coarse(u64::from(counters.size_kib.load(Relaxed)).div_ceil(1 << 10).max(1)), coarse(counters.keys()))
+    (coarse(u64::from(counters.size_kib()).div_ceil(1 << 10).max(1)), coarse(counters.keys()))
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,17 +70,15 @@ impl Summary {
     /// Reads the range from the index. An empty `end` means the end of the key space.
     pub fn of(reader: &RegionReader, rules: &ResolvedRules, start: &[u8], end: &[u8]) -> Summary {
         let mut summary = Summary::default();
-        reader.walk_entries(start, (start, end), |page, entries| {
-            let table = reader.counter_table();
-            for (at, list) in entries.clone().zip(rules.lists_of(page).skip(entries.start)) {
-                let Some(counters) = table.get(page.entries()[at].slot) else {
-                    summary.occurs |= occurs::HOLE;
-                    continue;
-                };
-                summary.add_region(page, at, counters, rules.list(list));
+        for batch in RegionCursor::new(start, end).without_overlaps(start).batches(reader) {
+            let (page, table) = (&*batch.page, reader.counter_table());
+            for (at, list) in batch.entries.clone().zip(batch.rule_lists(rules)) {
+                match table.get(page.entries()[at].slot) {
+                    Some(counters) => summary.add_region(page, at, counters, rules.list(list)),
+                    None => summary.occurs |= occurs::HOLE,
+                }
             }
-            true
-        });
+        }
         summary
     }
 

@@ -9,11 +9,6 @@ use super::*;
 use crate::model::{DownPeer, Peer, PeerId, PeerRole, RegionEpoch, RegionMeta};
 
 impl Index {
-    /// The published page that contains this key.
-    pub fn published(&self, key: &[u8]) -> Arc<Page> {
-        Arc::clone(self.directory.page(self.fences.page_of(key)))
-    }
-
     /// Recomputes all derived data and compares it.
     pub fn check(&self) {
         let mut key = Bytes::new();

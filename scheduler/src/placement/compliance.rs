@@ -2,28 +2,23 @@
 //! down a data centre, so every constraint counts, but the health of the replicas does not.
 
 use super::{PeerFit, Place, Placement};
-use crate::index::{Page, RegionReader, StoreSlot};
-use crate::model::{PeerRole, StoreId};
+use crate::index::{RegionRef, StoreSlot};
+use crate::model::PeerRole;
 use crate::operator::TargetRole;
 
 impl Placement {
     /// True when each place of the rules has a peer in the right role on an allowed store, the Region has no other
     /// peer, the right peer leads, and no other rules apply to a part of the Region.
-    pub(crate) fn is_followed_by(
-        &self,
-        reader: &RegionReader,
-        (page, at): (&Page, usize),
-        store_ids: &[StoreId],
-    ) -> bool {
+    pub(crate) fn is_followed_by(&self, region: &RegionRef<'_>) -> bool {
         let written = self.rules.written();
-        if self.rules.are_written() && written.crosses(&page.start_key(at), &page.end_key_of(at)) {
+        if self.rules.are_written() && written.crosses(&region.start_key(), &region.end_key()) {
             return false;
         }
-        let entry @ (.., list) = self.entry(page, at);
-        if self.all_voters_stay(entry) {
+        let list = self.rules.list_of(region);
+        if self.all_voters_stay(region, list) {
             return true;
         }
-        let (list, fit) = (self.rules.list(list), self.fit(reader, entry, store_ids, None));
+        let (list, fit) = (self.rules.list(list), self.fit(region, list, None));
         let rule_of = |peer: &PeerFit| peer.rule.and_then(|nth| list.rules.get(nth));
         // A misplaced voter fills a place until it is replaced, so having a rule is not enough.
         let is_placed = |(of, store): (&PeerFit, &StoreSlot)| match (of.place, rule_of(of)) {
@@ -41,7 +36,7 @@ impl Placement {
         let leader_rule = fit.peers().iter().find(|peer| peer.health.leads).and_then(rule_of);
         !fit.is_joint()
             && fit.rules().iter().all(|rule| rule.empty == 0)
-            && fit.peers().iter().zip(page.stores(at)).all(is_placed)
+            && fit.peers().iter().zip(region.store_slots()).all(is_placed)
             && (!list.limits_leaders
                 || leader_rule.is_some_and(|rule| rule.role == leading_role && !rule.is_witness))
     }

@@ -26,16 +26,12 @@ pub(crate) use zones::Zones;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use crate::config::KeyRange;
-use crate::index::{Page, RegionReader, StoreSlot, UnhealthyPeers};
-use crate::model::{PeerId, StoreHealth, StoreId};
+use crate::index::{Counters, RegionRef, StoreSlot, UnhealthyPeers};
+use crate::model::{PeerId, StoreHealth};
 use crate::rules::{ListNo, PlacementRules, ResolvedList, ResolvedRule, ResolvedRules};
 use peer::NOT_YET_KNOWN;
-
-/// A page, the index of one of its entries, and the rule list of that entry.
-type Listed<'a> = (&'a Page, usize, ListNo);
 
 /// The times after which the planner replaces peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,17 +94,15 @@ impl Placement {
         self.stores.get(usize::from(slot.0)).copied().unwrap_or(NOT_YET_KNOWN)
     }
 
-    /// The fit of the Region at index `at` of the page. None when a quick check shows that the Region satisfies its
-    /// rules. `store_ids` are the store IDs, indexed by store number.
+    /// The fit of a Region with this rule list. None when a quick check shows that the Region satisfies its rules.
     pub(crate) fn fit_if_unhealthy(
         &self,
-        reader: &RegionReader,
-        (page, at, list): Listed<'_>,
-        store_ids: &[StoreId],
+        region: &RegionRef<'_>,
+        list: ListNo,
         unhealthy_peers: Option<&UnhealthyPeers>,
     ) -> Option<RegionFit> {
-        let is_satisfied = unhealthy_peers.is_none() && self.all_voters_stay((page, at, list));
-        let fit = || self.fit(reader, (page, at, list), store_ids, unhealthy_peers);
+        let is_satisfied = unhealthy_peers.is_none() && self.all_voters_stay(region, list);
+        let fit = || self.fit(region, list, unhealthy_peers);
         debug_assert!(
             !is_satisfied || fit().kinds() == TroubleKinds::default(),
             "the quick check agrees with the fit"
@@ -119,33 +113,34 @@ impl Placement {
     /// Like `fit_if_unhealthy`, but without the quick check.
     pub(crate) fn fit(
         &self,
-        reader: &RegionReader,
-        (page, at, list): Listed<'_>,
-        store_ids: &[StoreId],
+        region: &RegionRef<'_>,
+        list: ListNo,
         unhealthy_peers: Option<&UnhealthyPeers>,
     ) -> RegionFit {
         let on_store = |(peer, slot): (_, &StoreSlot)| {
             let status = self.store(*slot);
             PeerOnStore { peer, slot: Some(*slot), status }
         };
-        let peers = page.peers(at, store_ids).zip(page.stores(at)).map(on_store);
-        let size_kib =
-            reader.read_counters(page.entries()[at].slot, |counters| counters.size_kib.load(Relaxed));
+        let peers = region.peers().zip(region.store_slots()).map(on_store);
         let (down, pending) =
             unhealthy_peers.map_or((&[][..], &[][..]), |a| (a.down.as_slice(), a.pending.as_slice()));
-        let leader = page.leader(at, store_ids).id;
-        let size_mib = u64::from(size_kib.unwrap_or(0)).div_ceil(1 << 10);
+        let leader = region.leader().id;
+        let size_mib = u64::from(region.counters(Counters::size_kib)).div_ceil(1 << 10);
         let confirmed_down = &self.confirmed_down;
         let region =
             Reported { leader, down, confirmed_down, pending, size_mib, start_key: &[], end_key: &[] };
         fit(&region, self.rules.list(list), &self.times, peers, &[])
     }
 
-    /// True if the Region at this index of a page has several voters in one zone, and another zone has room. False
+    /// True if the Region has several voters in one zone, and another zone has room. False
     /// while its peers change, and when several rules place its voters.
-    pub(crate) fn is_crowded(&self, (page, at, list): Listed<'_>) -> bool {
-        let Some(voters) = page.plain_voters(at) else { return false };
+    pub(crate) fn is_crowded(&self, region: &RegionRef<'_>, list: ListNo) -> bool {
+        let Some(voters) = region.plain_voters() else { return false };
         self.zones.get(list.index()).is_some_and(|zones| zones.are_crowded(voters))
+    }
+
+    pub(crate) fn rules(&self) -> &ResolvedRules {
+        &self.rules
     }
 
     /// The placement rules without the stores. Empty when the configured rule applies to all keys.
@@ -163,21 +158,12 @@ impl Placement {
         left
     }
 
-    pub(crate) fn entry<'a>(&self, page: &'a Page, at: usize) -> Listed<'a> {
-        (page, at, self.rules.list_of(page, at))
-    }
-
-    /// All entries of the page, which is faster than calling [`Self::entry`] for each.
-    pub(crate) fn entries<'a>(&'a self, page: &'a Page) -> impl Iterator<Item = Listed<'a>> {
-        self.rules.lists_of(page).enumerate().map(move |(at, list)| (page, at, list))
-    }
-
-    fn all_voters_stay(&self, (page, at, list): Listed<'_>) -> bool {
+    fn all_voters_stay(&self, region: &RegionRef<'_>, list: ListNo) -> bool {
         let keeps_voters = |slot: StoreSlot| self.keeps_voters.get(usize::from(slot.0)) == Some(&true);
         let stay = |voters: &[StoreSlot]| {
-            all_voters_stay(voters, self.rules.list(list), keeps_voters) && !page.has_witness(at)
+            all_voters_stay(voters, self.rules.list(list), keeps_voters) && !region.has_witness()
         };
-        page.plain_voters(at).is_some_and(stay)
+        region.plain_voters().is_some_and(stay)
     }
 }
 

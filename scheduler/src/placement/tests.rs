@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::{
-    NodeState, Peer, PeerId, RegionEpoch, RegionId, RegionMeta, RegionView, StoreLabel, StoreMeta,
+    NodeState, Peer, PeerId, RegionEpoch, RegionId, RegionMeta, RegionView, StoreId, StoreLabel, StoreMeta,
     StoreStats, Time,
 };
 use crate::operator::Cause;

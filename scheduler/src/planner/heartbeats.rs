@@ -170,15 +170,17 @@ mod tests {
         }
         let mut first = report(1, "", "m", (5, 5), &[1, 2, 3]);
         planner.handle_region_heartbeat(Time(1), &first).unwrap();
-        let page = planner.control.cluster.index.published(b"a");
+        let reader = planner.reader();
+        let page = || reader.batches().next().unwrap();
+        let version = page().page_version();
         first.size_bytes *= 3;
         first.keys += 1;
         first.flow.bytes_written = 9;
         planner.handle_region_heartbeats(Time(2), std::slice::from_ref(&first));
-        assert!(std::sync::Arc::ptr_eq(&page, &planner.control.cluster.index.published(b"a")));
+        assert!(page().has_version(&version));
         first.leader = first.meta.peers[1];
         planner.handle_region_heartbeats(Time(3), std::slice::from_ref(&first));
-        assert!(!std::sync::Arc::ptr_eq(&page, &planner.control.cluster.index.published(b"a")));
+        assert!(!page().has_version(&version));
         planner.control.cluster.index.check();
     }
 }

@@ -9,7 +9,7 @@ use super::{
     LabelConstraint, ListNo, Location, PlacementRules, RuleContent, RuleName, exclusive_label, matches_all,
 };
 use crate::config::KeyRange;
-use crate::index::{Page, StoreSlot};
+use crate::index::{RegionRef, StoreSlot};
 use crate::model::{StoreId, StoreLabel};
 use crate::operator::TargetRole;
 use crate::refusal::Refusal;
@@ -156,22 +156,9 @@ impl ResolvedRules {
         self.written.list_at(start_key)
     }
 
-    /// The number of the rule list of each entry of the page. It searches the rules once per border, not once per Region.
-    pub fn lists_of<'a>(&'a self, page: &'a Page) -> impl Iterator<Item = ListNo> {
-        let start = page.start_key(0);
-        let mut borders = self.written.split_keys(&start, page.end_key()).peekable();
-        let mut list = self.list_no(&start);
-        (0..page.len()).map(move |at| {
-            while let Some(border) = borders.next_if(|border| page.compare_start(at, border).is_ge()) {
-                list = self.list_no(border);
-            }
-            list
-        })
-    }
-
-    /// The number of the rule list of one entry of the page.
-    pub fn list_of(&self, page: &Page, at: usize) -> ListNo {
-        self.only_list.unwrap_or_else(|| self.list_no(&page.start_key(at)))
+    /// The number of the Region's rule list.
+    pub fn list_of(&self, region: &RegionRef<'_>) -> ListNo {
+        self.only_list.unwrap_or_else(|| self.list_no(&region.start_key()))
     }
 
     pub fn list(&self, no: ListNo) -> &ResolvedList {

@@ -36,26 +36,14 @@ impl Census {
             if looked_at >= REGIONS_PER_RUN {
                 return false;
             }
-            let page = control.cluster.index.page_at(&self.next_key);
-            let mut table_at = |at: usize| {
-                page.copy_start_key(at, &mut key);
-                Table::of(&key)
-            };
-            let (first, last) = (page.find(&self.next_key).unwrap_or(0), page.len() - 1);
-            // Decoding a key costs more than counting its Region, and most pages lie within one table.
-            let shared = table_at(first).filter(|table| table_at(last) == Some(*table));
-            let entries = (first..=last).filter(|at| !page.entries()[*at].is_hole());
-            let regions: Vec<_> =
-                entries.map(|at| (shared.or_else(|| table_at(at)), page.entries()[at].slot)).collect();
-            looked_at += page.len();
-            self.next_key = Bytes::copy_from_slice(page.end_key());
+            let (regions, work, next_key) =
+                control.cluster.index.grouped_page_from(&self.next_key, &mut key, Table::of);
+            (looked_at, self.next_key) = (looked_at + work, next_key);
             for (table, slot) in regions {
-                if table.is_some() && table != self.table {
-                    self.turn_to(control, table);
+                if Some(table) != self.table {
+                    self.turn_to(control, Some(table));
                 }
-                if table.is_some() {
-                    self.count(control, slot);
-                }
+                self.count(control, slot);
             }
             if self.next_key.is_empty() {
                 self.turn_to(control, None);

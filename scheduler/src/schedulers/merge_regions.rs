@@ -6,7 +6,6 @@ mod obstacle;
 pub use obstacle::MergeObstacle;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
@@ -83,7 +82,7 @@ impl MergeCandidate {
         merged: &BTreeMap<RegionId, MergedSize>,
     ) -> Self {
         let counters = cluster.index.counters(slot);
-        let size_kib = u64::from(counters.size_kib.load(Relaxed));
+        let size_kib = u64::from(counters.size_kib());
         // A Region that never reported its size may be large.
         let is_ready = size_kib > 0
             && !counters.has(flag::OPERATOR | flag::UNHEALTHY_PEERS)

@@ -1,12 +1,11 @@
 //! Failure domains, such as zones, racks and hosts: which of them have failed, and which losses the Regions would survive.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use input::number_text::grouped;
 
 use crate::cluster::Cluster;
-use crate::index::{Page, RegionReader, StoreSlot};
+use crate::index::{RegionReader, RegionRef, StoreSlot};
 use crate::model::{PeerRole, StoreId, StoreLabel, StoreTrouble, has_majority};
 
 /// The labels that count as levels while `location-labels` is empty, the widest first.
@@ -93,14 +92,9 @@ impl Domains {
 
     /// The widest label, and the number of Regions that one such domain can cost their majority. `None` if there are none.
     pub(crate) fn fragile_regions(&self, reader: &RegionReader) -> Option<(String, u64)> {
-        let (label, numbers, store_ids, mut count) =
-            (self.levels.first()?, self.numbers(), reader.store_ids(), 0);
-        reader.walk(b"", b"", |walked| {
-            let regions = (walked.from..walked.page.len()).filter(|at| !walked.page.entries()[*at].is_hole());
-            count += regions
-                .filter(|at| numbers.is_fragile(numbers.widest_survived(&walked.page, *at, &store_ids)))
-                .count() as u64;
-            ControlFlow::Continue(())
+        let (label, numbers, mut count) = (self.levels.first()?, self.numbers(), 0);
+        reader.for_each_region(|region| {
+            count += u64::from(numbers.is_fragile(numbers.widest_survived(&region)));
         });
         (count > 0).then(|| (label.clone(), count))
     }
@@ -187,15 +181,12 @@ fn split<'a>(stores: &[&'a (StoreId, Vec<String>)], depth: usize) -> Vec<Vec<&'a
 
 impl DomainNumbers {
     /// The first level at which the Region survives the loss of any one domain. It is beyond all levels if there is none.
-    pub fn widest_survived(&self, page: &Page, at: usize, store_ids: &[StoreId]) -> usize {
-        match page.plain_voters(at) {
+    pub fn widest_survived(&self, region: &RegionRef<'_>) -> usize {
+        match region.plain_voters() {
             Some(voters) => self.level(&voters.iter().map(|slot| (PeerRole::Voter, *slot))),
             None => {
-                let peers: Vec<_> = page
-                    .peers(at, store_ids)
-                    .map(|peer| peer.role)
-                    .zip(page.stores(at).iter().copied())
-                    .collect();
+                let roles = region.peers().map(|peer| peer.role);
+                let peers: Vec<_> = roles.zip(region.store_slots().iter().copied()).collect();
                 self.level(&peers.iter().copied())
             }
         }

@@ -3,12 +3,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
-use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::index::{Counters, RegionReader, RegionRef, Walked};
+use crate::index::{Counters, RegionCursor, RegionReader, RegionRef};
 use crate::model::{Queries, RegionId, StoreId, Time};
 
 /// Number of bands that the other Regions share.
@@ -83,38 +81,31 @@ pub fn heat_bands(reader: &RegionReader, now: Time) -> Vec<HeatBand> {
     }
     let width = reader.len().div_ceil(SHARED_BANDS).max(1);
     let (mut bands, mut seen) = (Vec::<(HeatBand, Load)>::new(), 0_usize);
-    reader.walk(b"", b"", |Walked { no, page, from }| {
-        let regions = || page.entries()[from..].iter().filter(|entry| !entry.is_hole());
+    for batch in RegionCursor::new(b"", b"").without_overlaps(b"").batches(reader) {
         // Most pages lie inside one band. Their sums apply unless they have gained or lost Regions meanwhile.
-        if let Some(of_page) = of_pages.get(no.0 as usize).filter(|load| load.regions == regions().count())
+        if let Some(of_page) = of_pages.get(batch.page_no().0 as usize)
+            && of_page.regions == batch.regions().count()
             && let Some((HeatBand { region: None, .. }, load)) = bands.last_mut()
             && seen + of_page.regions <= seen.next_multiple_of(width)
-            && !regions().any(|entry| hottest.contains(&entry.id))
+            && !batch.regions().any(|region| hottest.contains(&region.id()))
         {
             load.add(*of_page);
             seen += of_page.regions;
-            return ControlFlow::Continue(());
+            continue;
         }
-        for at in from..page.len() {
-            reader.visit_at(&(Arc::clone(&page), at), |region| {
-                let (own, load) = (hottest.contains(&region.id()), Load::of_region(region.rates(now)));
-                match bands.last_mut() {
-                    Some((HeatBand { region: None, .. }, sum)) if !own && seen % width != 0 => sum.add(load),
-                    // A Region that has merged meanwhile is read twice.
-                    Some((last, _)) if last.start >= region.start_key() => return,
-                    _ => {
-                        let named = own.then(|| (region.id(), region.leader().store));
-                        bands.push((
-                            HeatBand { start: region.start_key(), rates: [0.0; 3], region: named },
-                            load,
-                        ));
-                    }
+        for region in batch.regions() {
+            let (own, load) = (hottest.contains(&region.id()), Load::of_region(region.rates(now)));
+            match bands.last_mut() {
+                Some((HeatBand { region: None, .. }, sum)) if !own && seen % width != 0 => sum.add(load),
+                _ => {
+                    let named = own.then(|| (region.id(), region.leader().store));
+                    bands
+                        .push((HeatBand { start: region.start_key(), rates: [0.0; 3], region: named }, load));
                 }
-                seen += 1;
-            });
+            }
+            seen += 1;
         }
-        ControlFlow::Continue(())
-    });
+    }
     bands.into_iter().map(|(band, load)| HeatBand { rates: load.mean(), ..band }).collect()
 }
 

@@ -2,13 +2,12 @@
 //! columns. A Region with a problem gets its own column if there is room, so that it can be found.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use super::sums::{PageSum, Totals};
 use super::{Survey, rule_names};
-use crate::index::{Page, PageNo, StoreSlot, Walked};
+use crate::index::{PageNo, RegionBatch, RegionCursor, StoreSlot};
 use crate::model::{RegionId, StoreId};
 use crate::placement::TroubleKinds;
 
@@ -120,33 +119,31 @@ impl Survey {
     #[must_use]
     pub fn key_map(&self, request: &MapRequest) -> KeyMap {
         let cells = request.cells.max(1);
-        let mut walked = Vec::new();
-        self.reader.walk(&request.start, &request.end, |page| {
-            walked.push(page);
-            ControlFlow::Continue(())
-        });
+        let batches: Vec<_> = RegionCursor::new(&request.start, &request.end).batches(&self.reader).collect();
         let operators = self.operators_by_page();
         // With few pages, each Region becomes an item. With many, only pages with problems are split into Regions, if
         // there is room.
-        let all_open = walked.len() * 4 <= cells;
-        let unhealthy = walked.iter().filter(|w| self.known(w).is_some_and(PageSum::has_trouble)).count();
+        let all_open = batches.len() * 4 <= cells;
+        let unhealthy =
+            batches.iter().filter(|batch| self.known(batch).is_some_and(PageSum::has_trouble)).count();
         let open_unhealthy = unhealthy * 4 <= cells;
-        let mut items = Vec::with_capacity(walked.len());
-        for (n, walked) in walked.iter().enumerate() {
-            let is_edge = n == 0 && (walked.from > 0 || !request.start.is_empty());
-            let is_last = !request.end.is_empty() && walked.page.ends_before_or_at(&request.end);
-            let sum = self.known(walked);
-            let ops = operators.get(&walked.no).map_or(&[][..], Vec::as_slice);
+        let mut items = Vec::with_capacity(batches.len());
+        for (n, batch) in batches.iter().enumerate() {
+            let is_edge = n == 0 && !request.start.is_empty();
+            let is_last = !request.end.is_empty()
+                && (batch.page_end().is_empty() || batch.page_end() >= &request.end[..]);
+            let sum = self.known(batch);
+            let ops = operators.get(&batch.page_no()).map_or(&[][..], Vec::as_slice);
             let opened =
                 all_open || is_edge || is_last || (open_unhealthy && sum.is_none_or(PageSum::has_trouble));
             match sum {
-                Some(sum) if !opened => items.push(whole(&walked.page, sum, ops)),
-                sum => self.entries(walked, sum, ops, &request.end, &mut items),
+                Some(sum) if !opened => items.push(whole(batch, sum, ops)),
+                sum => push_entries(batch, sum, ops, &mut items),
             }
         }
         let end = match items.last() {
             None => request.start.clone(),
-            Some(_) => walked.last().map(|w| Bytes::copy_from_slice(w.page.end_key())).unwrap_or_default(),
+            Some(_) => batches.last().map(|it| Bytes::copy_from_slice(it.page_end())).unwrap_or_default(),
         };
         let end = if request.end.is_empty() || (!end.is_empty() && end < request.end) {
             end
@@ -158,11 +155,6 @@ impl Survey {
         KeyMap { cells, end, rule, rules }
     }
 
-    /// The data of this page, if the page has not changed.
-    fn known(&self, walked: &Walked) -> Option<&PageSum> {
-        self.page(walked.no).filter(|sum| sum.is_of(&walked.page))
-    }
-
     fn operators_by_page(&self) -> BTreeMap<PageNo, Vec<RegionId>> {
         let mut by_page: BTreeMap<PageNo, Vec<RegionId>> = BTreeMap::new();
         for region in &self.input.operators {
@@ -171,42 +163,6 @@ impl Survey {
             }
         }
         by_page
-    }
-
-    fn entries(
-        &self,
-        walked: &Walked,
-        sum: Option<&PageSum>,
-        operators: &[RegionId],
-        end: &[u8],
-        items: &mut Vec<Item>,
-    ) {
-        let page = &walked.page;
-        for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
-            if !end.is_empty() && page.compare_start(at, end).is_ge() {
-                return;
-            }
-            let mut item = Item { start: page.start_key(at), ..Item::default() };
-            if entry.is_hole() {
-                item.trouble.holes = 1;
-            } else {
-                item.regions = 1;
-                item.totals = self.reader.read_counters(entry.slot, Totals::of).unwrap_or_default();
-                item.leaders.extend(page.leader_slot(at).map(|slot| (slot, 1)));
-                item.operators = u64::from(operators.contains(&entry.id));
-                if let Some((region, problem)) = sum.and_then(|sum| sum.trouble.at(at)) {
-                    item.trouble.add(problem.kinds, 1, Some(region.region));
-                }
-            }
-            items.push(item);
-        }
-    }
-}
-
-impl Page {
-    /// True when the page ends at `key` or after it.
-    fn ends_before_or_at(&self, key: &[u8]) -> bool {
-        self.end_key().is_empty() || self.end_key() >= key
     }
 }
 
@@ -240,7 +196,32 @@ impl CellTrouble {
     }
 }
 
-fn whole(page: &Page, sum: &PageSum, operators: &[RegionId]) -> Item {
+/// Adds an item for each Region and each hole.
+fn push_entries(
+    batch: &RegionBatch<'_>,
+    sum: Option<&PageSum>,
+    operators: &[RegionId],
+    items: &mut Vec<Item>,
+) {
+    for (start, entry) in batch.start_keys().zip(batch.entries()) {
+        let mut item = Item { start, ..Item::default() };
+        if let Some(region) = entry {
+            item.regions = 1;
+            item.totals = region.counters(Totals::of);
+            item.leaders.extend(region.leader_slot().map(|slot| (slot, 1)));
+            item.operators = u64::from(operators.contains(&region.id()));
+            if let Some((_, problem)) = sum.and_then(|sum| sum.trouble.at(region.position())) {
+                item.trouble.add(problem.kinds, 1, Some(region.id()));
+            }
+        } else {
+            item.trouble.holes = 1;
+        }
+        items.push(item);
+    }
+}
+
+/// One item for the whole page.
+fn whole(batch: &RegionBatch<'_>, sum: &PageSum, operators: &[RegionId]) -> Item {
     let mut trouble = CellTrouble { holes: u64::from(sum.holes), ..CellTrouble::default() };
     for alike in sum.trouble.alike() {
         trouble.add(alike.problem.kinds, alike.count, None);
@@ -250,7 +231,7 @@ fn whole(page: &Page, sum: &PageSum, operators: &[RegionId]) -> Item {
         sum.trouble.regions().min_by_key(|(_, problem)| !problem.kinds.has(TroubleKinds::UNAVAILABLE));
     trouble.example = worst.map(|(region, _)| region.region);
     Item {
-        start: page.start_key(0),
+        start: batch.page_start(),
         regions: u64::from(sum.regions),
         totals: sum.totals,
         leaders: sum.leaders.to_vec(),

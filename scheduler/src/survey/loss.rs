@@ -1,12 +1,9 @@
 //! Shows what the loss of a store would mean: which Regions would have no healthy replica left, only one, or no
-//! majority. It is computed on request, in one pass over the pages. To keep these numbers for every store would slow
+//! majority. It is computed on request, in one pass over the Regions. To keep these numbers for every store would slow
 //! down each heartbeat, and users rarely need them.
 
-use std::ops::ControlFlow;
-
-use super::sums::unhealthy_peers_of;
-use super::{Survey, UnhealthyByPage};
-use crate::index::{Page, StoreSlot};
+use super::Survey;
+use crate::index::StoreSlot;
 use crate::model::{RegionId, StoreId, Time};
 
 /// At most this many Regions are listed.
@@ -37,33 +34,27 @@ impl Survey {
     pub fn loss_of(&self, stores: &[StoreId]) -> StoreLoss {
         let mut loss = StoreLoss { at: self.input.at, ..StoreLoss::default() };
         let store_ids = self.reader.store_ids();
-        let is_lost: Vec<bool> = store_ids.iter().map(|name| stores.contains(name)).collect();
+        let is_lost: Vec<bool> = store_ids.iter().map(|id| stores.contains(id)).collect();
         let is_lost = |slot: &StoreSlot| is_lost.get(usize::from(slot.0)) == Some(&true);
         let without =
             self.input.placement.without((0..=u16::MAX).map(StoreSlot).take(store_ids.len()).filter(is_lost));
-        let unhealthy_peers: UnhealthyByPage = self.unhealthy_by_page();
         let (mut lost, mut others) = (Vec::new(), Vec::new());
-        self.reader.walk(b"", b"", |walked| {
-            let unhealthy = unhealthy_peers.get(&walked.no).map_or(&[][..], Vec::as_slice);
-            let page: &Page = &walked.page;
-            for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
-                if entry.is_hole() || !page.stores(at).iter().any(is_lost) {
-                    continue;
-                }
-                loss.regions += 1;
-                let unhealthy_peers = unhealthy_peers_of(unhealthy, entry.id);
-                let left =
-                    without.fit(&self.reader, without.entry(page, at), &store_ids, unhealthy_peers).voters();
-                loss.lost += u64::from(left.healthy == 0);
-                loss.on_one_replica += u64::from(left.healthy == 1);
-                loss.without_majority += u64::from(!left.has_majority);
-                if left.healthy == 0 && lost.len() < NAMED_MAX {
-                    lost.push(entry.id);
-                } else if (left.healthy == 1 || !left.has_majority) && others.len() < NAMED_MAX {
-                    others.push(entry.id);
-                }
+        self.reader.for_each_region(|region| {
+            if !region.store_slots().iter().any(is_lost) {
+                return;
             }
-            ControlFlow::Continue(())
+            loss.regions += 1;
+            let unhealthy_peers = region.is_unhealthy().then(|| region.shared_unhealthy_peers()).flatten();
+            let left =
+                without.fit(&region, without.rules().list_of(&region), unhealthy_peers.as_deref()).voters();
+            loss.lost += u64::from(left.healthy == 0);
+            loss.on_one_replica += u64::from(left.healthy == 1);
+            loss.without_majority += u64::from(!left.has_majority);
+            if left.healthy == 0 && lost.len() < NAMED_MAX {
+                lost.push(region.id());
+            } else if (left.healthy == 1 || !left.has_majority) && others.len() < NAMED_MAX {
+                others.push(region.id());
+            }
         });
         lost.extend(others);
         lost.truncate(NAMED_MAX);

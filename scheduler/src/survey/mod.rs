@@ -23,10 +23,6 @@ mod survey_input;
 mod tests;
 mod unhealthy_regions;
 
-use std::collections::BTreeMap;
-use std::ops::ControlFlow;
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 pub use checks::FindingKind;
@@ -44,10 +40,8 @@ pub(crate) use survey_input::OPERATORS_MAX;
 pub use survey_input::{Drain, RepairStop, SurveyInput, SurveyStore, Unconfirmed};
 
 use crate::cluster::REGIONS_REPORT_MS;
-use crate::config::KeyRange;
-use crate::index::{Page, PageNo, RegionReader, UnhealthyPeers};
+use crate::index::{RegionBatch, RegionReader};
 use crate::model::RegionId;
-use crate::placement::Placement;
 use checks::FirstSeen;
 use finding::SUBJECTS_MAX;
 use sums::{PageChecker, PageSum};
@@ -76,9 +70,6 @@ pub struct Survey {
     heard_permille: u16,
     turn: usize,
 }
-
-/// Peers that are down or pending, by the page of their Region.
-type UnhealthyByPage = BTreeMap<PageNo, Vec<(RegionId, Arc<UnhealthyPeers>)>>;
 
 /// A Region with a problem that its page did not have before: the Region's ID, the index of the page, and the index in
 /// the page's list of problems.
@@ -113,10 +104,10 @@ impl Survey {
     pub fn refresh(&mut self, input: SurveyInput) {
         let changed = input.placement.changed_since(&self.input.placement);
         let changed = changed.filter(|_| input.domains == self.input.domains);
-        let is_unaffected = |page: &Page| changed.as_ref().is_some_and(|ranges| !overlaps(page, ranges));
+        let is_unaffected =
+            |batch: &RegionBatch<'_>| changed.as_ref().is_some_and(|ranges| !batch.page_overlaps(ranges));
         self.input = input;
-        let store_ids = self.reader.store_ids();
-        let mut unhealthy_peers = self.unhealthy_by_page();
+        let mut unhealthy_peers = self.reader.unhealthy_by_page();
         let mut before: Vec<Option<PageSum>> =
             std::mem::take(&mut self.pages).into_iter().map(Some).collect();
         let places = std::mem::take(&mut self.places);
@@ -124,17 +115,22 @@ impl Survey {
         let (mut undated, mut left) = (Vec::new(), Vec::new());
         (self.holes, self.hole_count) = (Vec::new(), 0);
         (self.crowded, self.crowded_count) = (Vec::new(), 0);
-        let reader = self.reader.clone();
-        let mut checker = PageChecker::new(&store_ids, &self.input, &reader);
-        let mut walked_places = vec![NOWHERE; places.len()];
-        reader.walk(b"", b"", |walked| {
-            let unhealthy = unhealthy_peers.remove(&walked.no).unwrap_or_default();
-            let (no, page) = (walked.no.0 as usize, walked.page);
+        let mut checker = PageChecker::new(&self.input, self.reader.store_ids().len());
+        let mut new_places = vec![NOWHERE; places.len()];
+        for batch in self.reader.batches().map(RegionBatch::whole_page) {
+            let unhealthy = unhealthy_peers.remove(&batch.page_no()).unwrap_or_default();
+            let no = batch.page_no().0 as usize;
             let known = places.get(no).and_then(|place| before.get_mut(*place as usize)?.take());
             let mut sum = match known {
-                Some(sum) if is_unaffected(&page) && sum.is_of(&page) && sum.has_unhealthy(&unhealthy) => sum,
+                Some(sum)
+                    if is_unaffected(&batch)
+                        && batch.has_version(&sum.version)
+                        && sum.has_unhealthy(&unhealthy) =>
+                {
+                    sum
+                }
                 known => {
-                    let checked = checker.page(&page, &unhealthy, known.as_ref());
+                    let checked = checker.page(&batch, &unhealthy, known.as_ref());
                     let unhealthy = |at: &usize| (checked.trouble.region(*at), pages.len(), *at);
                     undated.extend(checker.undated.iter().map(unhealthy));
                     left.extend(known.map(|sum| sum.trouble).filter(|was| was.len() > checker.still));
@@ -142,27 +138,30 @@ impl Survey {
                 }
             };
             if pages.len() % TURNS == self.turn || !sum.silent.regions.is_empty() {
-                checker.count(&mut sum, &page);
+                checker.count(&mut sum, &batch);
             }
             self.hole_count += u64::from(sum.holes);
             if sum.holes > 0 && self.holes.len() < HOLES_MAX {
-                name_holes(&page, &mut self.holes);
+                let holes = batch.holes().map(|hole| (hole.start_key, hole.end_key));
+                self.holes.extend(holes.take(HOLES_MAX - self.holes.len()));
             }
             self.crowded_count += u64::from(sum.crowded);
             if sum.crowded > 0 && self.crowded.len() < SUBJECTS_MAX {
-                name_crowded(&page, &self.input.placement, &mut self.crowded);
+                let placement = &self.input.placement;
+                let crowded =
+                    batch.regions().filter(|it| placement.is_crowded(it, placement.rules().list_of(it)));
+                self.crowded.extend(crowded.map(|it| it.id()).take(SUBJECTS_MAX - self.crowded.len()));
             }
-            if no >= walked_places.len() {
-                walked_places.resize(no + 1, NOWHERE);
+            if no >= new_places.len() {
+                new_places.resize(no + 1, NOWHERE);
             }
-            walked_places[no] = u32::try_from(pages.len()).unwrap_or(NOWHERE);
+            new_places[no] = u32::try_from(pages.len()).unwrap_or(NOWHERE);
             pages.push(sum);
-            ControlFlow::Continue(())
-        });
+        }
         self.turn = (self.turn + 1) % TURNS;
         left.extend(before.into_iter().flatten().map(|sum| sum.trouble));
         date(&mut pages, undated, &left);
-        (self.pages, self.places) = (pages, walked_places);
+        (self.pages, self.places) = (pages, new_places);
         self.learn();
         self.first_seen.keep(&self.input, &self.holes, self.crowded_count > 0);
     }
@@ -179,24 +178,10 @@ impl Survey {
         self.pages.iter().map(|sum| u64::from(sum.regions)).sum()
     }
 
-    /// The data of the page with this number.
-    fn page(&self, no: PageNo) -> Option<&PageSum> {
-        self.pages.get(*self.places.get(no.0 as usize)? as usize)
-    }
-
-    fn unhealthy_by_page(&self) -> UnhealthyByPage {
-        let mut by_page = UnhealthyByPage::new();
-        self.reader.each_unhealthy(|slot, unhealthy_peers| {
-            let Some((id, no)) = self.reader.read_counters(slot, |counters| (counters.id(), counters.page()))
-            else {
-                return;
-            };
-            by_page.entry(no).or_default().push((id, Arc::clone(unhealthy_peers)));
-        });
-        for unhealthy in by_page.values_mut() {
-            unhealthy.sort_unstable_by_key(|(id, _)| *id);
-        }
-        by_page
+    /// The data of the batch's page, if the page has not changed since the last refresh.
+    fn known(&self, batch: &RegionBatch<'_>) -> Option<&PageSum> {
+        let sum = self.pages.get(*self.places.get(batch.page_no().0 as usize)? as usize)?;
+        batch.has_version(&sum.version).then_some(sum)
     }
 
     /// Learning ends when every key has a Region and every store has sent a heartbeat, or after a time limit.
@@ -226,31 +211,6 @@ fn date(pages: &mut [PageSum], mut undated: Vec<Undated>, left: &[UnhealthyRegio
         if let Ok(found) = undated.binary_search_by_key(&known.region, |(region, ..)| *region) {
             let (_, page, place) = undated[found];
             pages[page].trouble.date(place, &known);
-        }
-    }
-}
-
-/// True if the page has keys of one of the ranges, which are in key order.
-fn overlaps(page: &Page, ranges: &[KeyRange]) -> bool {
-    let is_before =
-        |range: &KeyRange| !range.end_key.is_empty() && page.compare_start(0, &range.end_key).is_ge();
-    let first = ranges.get(ranges.partition_point(is_before));
-    first.is_some_and(|range| page.end_key().is_empty() || range.start_key.as_ref() < page.end_key())
-}
-
-fn name_holes(page: &Page, holes: &mut Vec<(Bytes, Bytes)>) {
-    for (at, entry) in page.entries().iter().enumerate() {
-        if entry.is_hole() && holes.len() < HOLES_MAX {
-            holes.push((page.start_key(at), page.end_key_of(at)));
-        }
-    }
-}
-
-fn name_crowded(page: &Page, placement: &Placement, crowded: &mut Vec<RegionId>) {
-    for (at, entry) in page.entries().iter().enumerate() {
-        if crowded.len() < SUBJECTS_MAX && !entry.is_hole() && placement.is_crowded(placement.entry(page, at))
-        {
-            crowded.push(entry.id);
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Finds out which placement rules are met. It reads all Regions, so it runs only on request.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use super::Survey;
 use super::classify::RegionTrouble;
@@ -33,22 +32,16 @@ impl Survey {
             .filter(|(_, problem)| problem.trouble.is_some_and(|trouble| trouble <= RegionTrouble::Short))
             .map(|(region, _)| region.region)
             .collect();
-        self.reader.walk(b"", b"", |walked| {
-            let (page, store_ids) = (&*walked.page, self.reader.store_ids());
-            for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
-                let is_placed =
-                    entry.is_hole() || placement.is_followed_by(&self.reader, (page, at), &store_ids);
-                if is_placed && (entry.is_hole() || !short.contains(&entry.id)) {
-                    continue;
-                }
-                for name in placement.written_rules().names_within(&page.start_key(at), &page.end_key_of(at))
-                {
-                    let state = unmet.entry(name).or_default();
-                    *if is_placed { &mut state.short } else { &mut state.regions } += 1;
-                    state.example.get_or_insert(entry.id);
-                }
+        self.reader.for_each_region(|region| {
+            let is_placed = region.follows_rules(placement);
+            if is_placed && !short.contains(&region.id()) {
+                return;
             }
-            ControlFlow::Continue(())
+            for name in placement.written_rules().names_within(&region.start_key(), &region.end_key()) {
+                let state = unmet.entry(name).or_default();
+                *if is_placed { &mut state.short } else { &mut state.regions } += 1;
+                state.example.get_or_insert(region.id());
+            }
         });
         let owned = |((group, id), state): ((&str, &str), _)| ((group.to_owned(), id.to_owned()), state);
         let mut unmet: BTreeMap<_, RuleState> = unmet.into_iter().map(owned).collect();

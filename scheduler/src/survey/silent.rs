@@ -4,11 +4,9 @@
 //! for hours. But a new leader reports at once. So a Region has no leader if the store of its last leader restarted or
 //! disappeared, and no heartbeat has arrived since.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use super::classify::RegionTrouble;
 use super::unhealthy_regions::UnhealthyRegions;
-use crate::index::{CounterTable, Page};
+use crate::index::RegionBatch;
 use crate::model::{RegionId, Time};
 use crate::placement::{Placement, StoreStatus};
 
@@ -46,8 +44,7 @@ impl Silent {
     /// Checks each Region of the page. A Region that lost its majority is left out, because the reason for its silence
     /// is known.
     pub fn of(
-        page: &Page,
-        table: &CounterTable,
+        batch: &RegionBatch<'_>,
         trouble: &UnhealthyRegions,
         placement: &Placement,
         before: &Silent,
@@ -55,17 +52,20 @@ impl Silent {
     ) -> Silent {
         let seen = if before.regions.is_empty() { now } else { before.seen };
         let mut silent = Silent { since: now, seen, ..Silent::default() };
-        for (at, entry) in page.entries().iter().enumerate().filter(|(_, entry)| !entry.is_hole()) {
-            let Some(counters) = table.get(entry.slot) else { continue };
-            let last_heartbeat = counters.last_heartbeat();
+        for region in batch.regions() {
+            let Some((last_heartbeat, kib)) =
+                region.counters(|it| Some((it.last_heartbeat(), it.size_kib())))
+            else {
+                continue;
+            };
             let has_majority = || {
-                let problem = trouble.at(at).and_then(|(_, problem)| problem.trouble);
+                let problem = trouble.at(region.position()).and_then(|(_, problem)| problem.trouble);
                 problem != Some(RegionTrouble::NoQuorum)
             };
-            let lost_at = page.leader_slot(at).and_then(|leader| placement.store(leader).leaders_lost_at());
-            if leaderless(last_heartbeat, lost_at, now) && counters.id() == entry.id && has_majority() {
-                silent.regions.push(entry.id);
-                silent.kib += u64::from(counters.size_kib.load(Relaxed));
+            let lost_at = region.leader_slot().and_then(|leader| placement.store(leader).leaders_lost_at());
+            if leaderless(last_heartbeat, lost_at, now) && has_majority() {
+                silent.regions.push(region.id());
+                silent.kib += u64::from(kib);
                 silent.since = silent.since.min(last_heartbeat);
             }
         }

@@ -1,15 +1,17 @@
 //! The data that a survey keeps for each page between two refreshes.
+//!
+//! It is outdated by a new version of the page or by other unhealthy peers, and not by the stamps that outdate the summaries
+//! of the index. Those also follow sizes and key counts, so a cluster that grows would have its pages checked again and again.
 
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use super::classify::classify;
 use super::domains::DomainNumbers;
 use super::silent::Silent;
 use super::survey_input::SurveyInput;
 use super::unhealthy_regions::{RegionProblem, UnhealthyRegions};
-use crate::index::{Counters, Page, RegionReader, StoreSlot, UnhealthyPeers};
-use crate::model::{RegionId, StoreId, Time};
+use crate::index::{Counters, PageVersion, RegionBatch, StoreSlot, UnhealthyPeers};
+use crate::model::{RegionId, Time};
 
 /// Totals of one or more Regions.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -34,7 +36,7 @@ impl Totals {
         let flow = counters.flow();
         let seconds = counters.interval_s().max(1) as f64;
         Totals {
-            kib: u64::from(counters.size_kib.load(Relaxed)),
+            kib: u64::from(counters.size_kib()),
             keys: counters.keys(),
             written: flow.bytes_written as f64 / seconds,
             read: flow.bytes_read as f64 / seconds,
@@ -44,8 +46,7 @@ impl Totals {
 
 #[derive(Debug, Default)]
 pub(super) struct PageSum {
-    /// A weak reference. It prevents that a new page gets the same address, without keeping the data of the page.
-    page: Weak<Page>,
+    pub version: PageVersion,
     unhealthy_hash: u64,
     /// Hash of the Region IDs. If it is equal, the old totals are kept until their next turn.
     ids_hash: u64,
@@ -67,9 +68,7 @@ pub(super) struct PageSum {
 
 /// The data for checking pages, and buffers that are reused.
 pub(super) struct PageChecker<'a> {
-    store_ids: &'a [StoreId],
     input: &'a SurveyInput,
-    reader: &'a RegionReader,
     /// From `Placement::short_lists`.
     short_lists: Vec<bool>,
     domains: DomainNumbers,
@@ -84,19 +83,13 @@ pub(super) struct PageChecker<'a> {
 }
 
 impl<'a> PageChecker<'a> {
-    pub fn new(
-        store_ids: &'a [StoreId],
-        input: &'a SurveyInput,
-        reader: &'a RegionReader,
-    ) -> PageChecker<'a> {
+    pub fn new(input: &'a SurveyInput, stores: usize) -> PageChecker<'a> {
         PageChecker {
-            store_ids,
             input,
-            reader,
             short_lists: input.placement.short_lists(),
             domains: input.domains.numbers(),
             now: input.at,
-            leaders: vec![0; store_ids.len()],
+            leaders: vec![0; stores],
             leading: Vec::new(),
             trouble: UnhealthyRegions::default(),
             undated: Vec::new(),
@@ -108,7 +101,7 @@ impl<'a> PageChecker<'a> {
     /// if the page has other Regions.
     pub fn page(
         &mut self,
-        page: &Arc<Page>,
+        batch: &RegionBatch<'_>,
         unhealthy: &[(RegionId, Arc<UnhealthyPeers>)],
         before: Option<&PageSum>,
     ) -> PageSum {
@@ -119,39 +112,35 @@ impl<'a> PageChecker<'a> {
         self.still = 0;
         let mut from = 0;
         let placement = &self.input.placement;
-        for (listed @ (_, at, list), entry) in placement.entries(page).zip(page.entries()) {
-            if entry.is_hole() {
+        for (entry, list) in batch.entries().zip(batch.rule_lists(placement.rules())) {
+            let Some(region) = entry else {
                 holes += 1;
                 continue;
-            }
+            };
             regions += 1;
-            ids_hash = (ids_hash ^ entry.id.0).wrapping_mul(HASH_FACTOR).rotate_left(23);
-            self.count_leader(page.leader_slot(at));
-            crowded += u16::from(placement.is_crowded(listed));
-            let level = self.domains.widest_survived(page, at, self.store_ids);
+            ids_hash = (ids_hash ^ region.id().0).wrapping_mul(HASH_FACTOR).rotate_left(23);
+            self.count_leader(region.leader_slot());
+            crowded += u16::from(placement.is_crowded(&region, list));
+            let level = self.domains.widest_survived(&region);
             survives = level.max(survives);
             fragile += u16::from(self.domains.is_fragile(level));
-            let unhealthy_peers = unhealthy_peers_of(unhealthy, entry.id);
-            let fit = placement.fit_if_unhealthy(self.reader, listed, self.store_ids, unhealthy_peers);
+            let unhealthy_peers = unhealthy_peers_of(unhealthy, region.id());
+            let fit = placement.fit_if_unhealthy(&region, list, unhealthy_peers);
             let lacks_stores = || self.short_lists.get(list.index()) == Some(&true);
-            let classified = fit.and_then(|fit| classify(&fit, entry.epoch.conf_ver, lacks_stores));
+            let classified = fit.and_then(|fit| classify(&fit, region.epoch().conf_ver, lacks_stores));
             let Some(classified) = classified else { continue };
-            let kib = self
-                .reader
-                .read_counters(entry.slot, |counters| counters.size_kib.load(Relaxed))
-                .unwrap_or(0);
             let mut problem = RegionProblem::new(&classified, self.now);
-            match before.and_then(|before| before.trouble.known_of(entry.id, &mut from)) {
+            match before.and_then(|before| before.trouble.known_of(region.id(), &mut from)) {
                 Some(known) => {
                     known.date(&mut problem);
                     self.still += 1;
                 }
                 None => self.undated.push(self.trouble.len()),
             }
-            self.trouble.push(entry.id, at, kib, problem);
+            self.trouble.push(region.id(), region.position(), region.counters(Counters::size_kib), problem);
         }
         let mut sum = PageSum {
-            page: Arc::downgrade(page),
+            version: batch.page_version(),
             unhealthy_hash: hash_of(unhealthy),
             ids_hash,
             regions,
@@ -166,21 +155,16 @@ impl<'a> PageChecker<'a> {
         };
         match before.filter(|before| (before.ids_hash, before.regions) == (ids_hash, regions)) {
             Some(before) => sum.totals = before.totals,
-            None => self.count(&mut sum, page),
+            None => self.count(&mut sum, batch),
         }
         sum
     }
 
-    /// Reads the lines of the page's Regions, and computes the totals and the silent Regions.
-    pub fn count(&self, sum: &mut PageSum, page: &Page) {
-        // Read the list of lines for each page. A page then never refers to a line that the list does not have.
-        let table = self.reader.counter_table();
-        let regions = page.entries().iter().filter(|e| !e.is_hole());
+    /// Reads the counters of the page's Regions, and computes the totals and the silent Regions.
+    pub fn count(&self, sum: &mut PageSum, batch: &RegionBatch<'_>) {
         sum.totals = Totals::default();
-        regions
-            .filter_map(|entry| table.get(entry.slot))
-            .for_each(|counters| sum.totals.add(&Totals::of(counters)));
-        sum.silent = Silent::of(page, &table, &sum.trouble, &self.input.placement, &sum.silent, self.now);
+        batch.regions().for_each(|region| sum.totals.add(&region.counters(Totals::of)));
+        sum.silent = Silent::of(batch, &sum.trouble, &self.input.placement, &sum.silent, self.now);
     }
 
     fn count_leader(&mut self, leader: Option<StoreSlot>) {
@@ -204,10 +188,6 @@ impl<'a> PageChecker<'a> {
 }
 
 impl PageSum {
-    pub fn is_of(&self, page: &Arc<Page>) -> bool {
-        std::ptr::eq(self.page.as_ptr(), Arc::as_ptr(page))
-    }
-
     pub fn has_unhealthy(&self, unhealthy: &[(RegionId, Arc<UnhealthyPeers>)]) -> bool {
         self.unhealthy_hash == hash_of(unhealthy)
     }
@@ -218,7 +198,7 @@ impl PageSum {
     }
 }
 
-pub(super) fn unhealthy_peers_of(
+fn unhealthy_peers_of(
     unhealthy: &[(RegionId, Arc<UnhealthyPeers>)],
     id: RegionId,
 ) -> Option<&UnhealthyPeers> {

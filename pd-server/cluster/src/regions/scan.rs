@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pd_limits::Budget;
-use scheduler::{RegionReader, RegionRef};
+use scheduler::{RegionCursor, RegionReader, RegionRef};
 
 /// Pages of the index (128 Regions each) that are visited before other tasks get a turn.
 const PAGES_PER_TURN: usize = 32;
@@ -14,10 +14,8 @@ pub type RegionFilter = Arc<dyn Fn(&RegionRef<'_>) -> bool + Send + Sync>;
 
 /// Iterates over the Regions between two keys, in key order, one page at a time.
 pub struct RegionScan {
-    /// Key at which the next page starts. `None` at the end.
-    next: Option<Bytes>,
-    end: Bytes,
-    is_first: bool,
+    /// `None` if the range has no keys.
+    cursor: Option<RegionCursor>,
     pages: usize,
 }
 
@@ -25,25 +23,16 @@ impl RegionScan {
     /// Starts at the Region that holds `start` and stops at `end`. An empty `end` means the end of the key space.
     pub fn new(start: &[u8], end: &[u8]) -> Self {
         let is_range = end.is_empty() || start < end;
-        Self {
-            next: is_range.then(|| Bytes::copy_from_slice(start)),
-            end: Bytes::copy_from_slice(end),
-            is_first: true,
-            pages: 0,
-        }
+        let cursor = || RegionCursor::new(Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        Self { cursor: is_range.then(|| cursor().without_overlaps(Bytes::new())), pages: 0 }
     }
 
     /// Visits the next page. Returns false if there is none.
     pub fn page(&mut self, reader: &RegionReader, mut look: impl FnMut(&RegionRef<'_>)) -> bool {
-        let Some(from) = self.next.take() else { return false };
-        // Regions may have merged between two pages. A merged Region that starts in a part that was already visited is
-        // skipped. Only the first Region of a page can be such a one.
-        let mut may_reach_back = !std::mem::take(&mut self.is_first);
-        self.next = reader.region_refs_of_page(&from, &self.end, |region| {
-            if !std::mem::take(&mut may_reach_back) || region.start_key() >= from {
-                look(region);
-            }
-        });
+        let Some(batch) = self.cursor.as_mut().and_then(|cursor| cursor.next_batch(reader)) else {
+            return false;
+        };
+        batch.regions().for_each(|region| look(&region));
         self.pages += 1;
         true
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use scheduler::{KeyRange, RangeFilter, RegionReader, RegionRef, RegionSummaries};
+use scheduler::{KeyRange, RangeFilter, RegionCursor, RegionReader, RegionRef, RegionSummaries};
 
 use crate::Cluster;
 
@@ -60,20 +60,22 @@ impl RegionSearch {
     /// Visits as many Regions as one turn allows. If `look` returns false, the turn ends with the current page.
     pub fn turn(&mut self, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
         self.refill();
-        let left = std::cell::Cell::new(WORK_PER_TURN);
-        let spend = |work: usize| {
-            left.set(left.get().saturating_sub(work));
-            left.get() > 0
-        };
-        while left.get() > 0
+        let filter = self.source.as_ref().map(|source| &source.filter);
+        let mut left = WORK_PER_TURN;
+        while left > 0
             && let Some(range) = self.ranges.pop_front()
         {
-            let visit = |region: &RegionRef<'_>| {
-                spend(if look(region) { 1 } else { WORK_PER_TURN });
-            };
-            let filter = self.source.as_ref().map(|source| &source.filter);
-            let rest =
-                self.reader.region_refs_within(&self.read_until, &range, filter, visit, || spend(PAGE_WORK));
+            let mut cursor =
+                RegionCursor::new(&range.start_key, &range.end_key).without_overlaps(&self.read_until);
+            while left > 0
+                && let Some(batch) = cursor.next_batch(&self.reader)
+            {
+                batch.visit_candidates(filter, |region| {
+                    left = if look(&region) { left.saturating_sub(1) } else { 0 };
+                });
+                left = left.saturating_sub(PAGE_WORK);
+            }
+            let rest = cursor.position().map(Bytes::copy_from_slice);
             self.read_until = rest.clone().unwrap_or_else(|| range.end_key.clone());
             if let Some(start_key) = rest {
                 self.ranges.push_front(KeyRange { start_key, ..range });

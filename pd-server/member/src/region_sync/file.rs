@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use disk::{Cipher, FrameWriter};
-use scheduler::{Refusal, RegionId, RegionIndex, RegionLoader, RegionReader, RegionRef, RegionReport, Time};
+use scheduler::{
+    Refusal, RegionCursor, RegionId, RegionIndex, RegionLoader, RegionReader, RegionRef, RegionReport, Time,
+};
 use tracing::warn;
 
 use super::codec::{Encoder, decode};
@@ -127,15 +129,8 @@ impl RegionFile {
         let mut blocks =
             Blocks::new(BufWriter::with_capacity(1 << 20, self.cipher.writer(File::create(draft)?)));
         blocks.out.write_all(&HEAD)?;
-        let mut key = Some(bytes::Bytes::new());
-        while let Some(from) = key {
-            let mut result = Ok(());
-            key = reader.region_refs_of_page(&from, b"", |region| {
-                if result.is_ok() {
-                    result = blocks.push(region);
-                }
-            });
-            result?;
+        for batch in RegionCursor::new(b"", b"").batches(reader) {
+            batch.regions().try_for_each(|region| blocks.push(&region))?;
         }
         let (mut out, bytes) = blocks.finish()?;
         out.write_all(&END_OF_WHOLE)?;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use proto::memberpb::members_server::{Members as MembersApi, MembersServer};
 use proto::memberpb::{RegionsRequest, RegionsResponse};
+use scheduler::RegionCursor;
 use tonic::{Request, Response, Status};
 
 use super::codec::Encoder;
@@ -101,20 +102,20 @@ fn respond(known: &KnownRegions, request: RegionsRequest) -> RegionsResponse {
         reader.region_refs_by_id(&ids, |region| encoder.push(region));
         return response(next, None, next >= newest, encoder);
     }
-    let (mark, mut key) = match request.next_key.filter(|_| is_same) {
-        Some(key) => (request.mark, Some(key)),
-        None => (newest, Some(Bytes::new())),
+    let (mark, start) = match request.next_key.filter(|_| is_same) {
+        Some(key) => (request.mark, key),
+        None => (newest, Bytes::new()),
     };
-    let mut count = 0;
+    let (mut cursor, mut count) = (RegionCursor::new(start, Bytes::new()), 0);
     while count < REGIONS_MAX
-        && let Some(from) = key
+        && let Some(batch) = cursor.next_batch(reader)
     {
-        key = reader.region_refs_of_page(&from, b"", |region| {
-            encoder.push(region);
+        for region in batch.regions() {
+            encoder.push(&region);
             count += 1;
-        });
+        }
     }
-    response(mark, key, false, encoder)
+    response(mark, cursor.position().map(Bytes::copy_from_slice), false, encoder)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::index::tests::{put, seeded};
-use crate::index::{Index, Loading, RegionRef, ReplicaRules, report};
+use crate::index::{Index, Loading, RegionCursor, ReplicaRules, report};
 use crate::model::{PeerRole, RegionReport, RegionView, StoreId, Time};
 use crate::operator::TargetRole;
 use crate::rules::{ConfiguredRule, PlacementRule, PlacementRules};
@@ -184,8 +184,9 @@ fn check_searches(summaries: &mut RegionSummaries, all: &[RegionView], rules: &R
     for (filter, is_wanted) in searches {
         let mut found = Vec::new();
         for range in all_matching(summaries, &filter) {
-            let visit = |region: &RegionRef<'_>| found.extend(Some(region.view()).filter(is_wanted));
-            assert_eq!(reader.region_refs_within(b"", &range, Some(&filter), visit, || true), None);
+            for batch in RegionCursor::new(range.start_key, range.end_key).batches(&reader) {
+                batch.visit_candidates(Some(&filter), |it| found.extend(Some(it.view()).filter(is_wanted)));
+            }
         }
         assert!(found.iter().eq(all.iter().filter(|view| is_wanted(view))), "{filter:?}");
     }

@@ -69,16 +69,16 @@ pub use last_hour::LastHour;
 pub use model::{
     DownPeer, Flow, LimitKind, Load, LoadKind, LoadMeasure, NodeState, OnRecord, OperatorId, Peer, PeerId,
     PeerRole, Queries, Rate, RegionEpoch, RegionId, RegionMeta, RegionReport, RegionView, SlowTrend,
-    SnapshotTime, StoreHealth, StoreId, StoreLabel, StoreLimit, StoreMeta, StoreState, StoreStats,
-    StoreTraffic, StoreTrouble, StoreWeights, Time, Traffic, Weight, is_tiflash_label,
+    SnapshotTime, StoreHealth, StoreId, StoreLabel, StoreLimit, StoreMeta, StoreProblem, StoreState,
+    StoreStats, StoreTraffic, StoreWeights, Time, Traffic, Weight, is_tiflash_label,
 };
 pub use operator::{
     Cause, EndReason, Gain, IdRange, Measure, OperatorKind, OperatorRequest, OperatorView, Step, StepBlock,
     TargetRole,
 };
 pub use placement::{
-    PeerFit, PeerHealth, PeerState, Place, Placement, RegionFit, RuleFit, Shortage, StoreStatus, Surplus,
-    TroubleKinds, Voters,
+    PeerFit, PeerHealth, PeerState, Place, Placement, ProblemKinds, RegionFit, RuleFit, Shortage,
+    StoreStatus, Surplus, Voters,
 };
 pub use planner::{Isolation, Planner, SplitGrant, SplitIds, StoreProgress, StoreRefusals};
 pub use recovery::{
@@ -95,6 +95,6 @@ pub use schedulers::MergeObstacle;
 pub use stops::{Absence, StopInput, StopVerdict};
 pub use survey::{
     By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, HeatBand, HeatMeasure,
-    KeyMap, MapRequest, Outage, REGION_SILENT_MS, RegionCause, RegionTrouble, RepairStop, ReportProgress,
+    KeyMap, MapRequest, Outage, REGION_SILENT_MS, RegionCause, RegionProblem, RepairStop, ReportProgress,
     RuleState, StoreLoss, Survey, SurveyInput, SurveyStore, Survives, Unconfirmed, heat_bands, leaderless_ms,
 };

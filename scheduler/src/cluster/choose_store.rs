@@ -264,7 +264,7 @@ fn choose_as(
             refused.extend(stores().filter_map(|store| forbidden(cluster, region, (rule, &name), store)));
             let because = most_frequent(&refused[refused_before..]);
             let is_up = |store: &&Store| {
-                store.state() == StoreState::Up && store.health(now, &cluster.config).trouble().is_none()
+                store.state() == StoreState::Up && store.health(now, &cluster.config).problem().is_none()
             };
             let (stores, up) = (stores().count(), stores().filter(is_up).count());
             let location = place.needed_location(cluster);

@@ -12,7 +12,7 @@ use super::placement::StoreSlot;
 use super::reader::{RegionReader, fill_counters};
 use crate::config::KeyRange;
 use crate::model::{DownPeer, Flow, Peer, PeerId, Queries, RegionEpoch, RegionId, RegionView, StoreId, Time};
-use crate::placement::{Placement, TroubleKinds};
+use crate::placement::{Placement, ProblemKinds};
 
 /// A Region that is read in place.
 #[derive(Clone, Copy)]
@@ -131,10 +131,10 @@ impl<'a> RegionRef<'a> {
 
     /// The ways in which the Region does not satisfy its rule.
     #[must_use]
-    pub fn kinds(&self, placement: &Placement) -> TroubleKinds {
+    pub fn kinds(&self, placement: &Placement) -> ProblemKinds {
         let (list, unhealthy_peers) = (placement.rules().list_of(self), self.shared_unhealthy_peers());
         let fit = placement.fit_if_unhealthy(self, list, unhealthy_peers.as_deref());
-        fit.map_or_else(TroubleKinds::default, |fit| fit.kinds())
+        fit.map_or_else(ProblemKinds::default, |fit| fit.kinds())
     }
 
     /// True when the replicas and the leader are where the placement rules want them, whether they are healthy or not.

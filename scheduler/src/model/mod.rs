@@ -13,6 +13,6 @@ pub(crate) use region::has_majority;
 pub use region::{DownPeer, Flow, Peer, PeerRole, Queries, RegionMeta, RegionReport, RegionView};
 pub(crate) use store::is_compute_label;
 pub use store::{
-    NodeState, OnRecord, SlowTrend, SnapshotTime, StoreHealth, StoreLabel, StoreMeta, StoreState, StoreStats,
-    StoreTrouble, is_tiflash_label,
+    NodeState, OnRecord, SlowTrend, SnapshotTime, StoreHealth, StoreLabel, StoreMeta, StoreProblem,
+    StoreState, StoreStats, is_tiflash_label,
 };

@@ -102,49 +102,49 @@ impl StoreHealth {
 
     /// Why replicas on the store do not count. None when they count, or when that is not known yet.
     #[must_use]
-    pub const fn trouble(self) -> Option<StoreTrouble> {
+    pub const fn problem(self) -> Option<StoreProblem> {
         match self {
             StoreHealth::Connected | StoreHealth::StreamClosed | StoreHealth::Awaited(_) => None,
-            StoreHealth::Disconnected | StoreHealth::Unhealthy => Some(StoreTrouble::Disconnected),
-            StoreHealth::DownOnRecord | StoreHealth::Down => Some(StoreTrouble::Down),
-            StoreHealth::Removed => Some(StoreTrouble::Gone),
+            StoreHealth::Disconnected | StoreHealth::Unhealthy => Some(StoreProblem::Disconnected),
+            StoreHealth::DownOnRecord | StoreHealth::Down => Some(StoreProblem::Down),
+            StoreHealth::Removed => Some(StoreProblem::Gone),
         }
     }
 
-    /// Like `trouble`, for a replica that its leader reports as down. If the store sends no heartbeats either, this is
+    /// Like `problem`, for a replica that its leader reports as down. If the store sends no heartbeats either, this is
     /// enough to blame the store. None when the store is connected, because then only the replica is down.
     #[must_use]
-    pub const fn trouble_of_missed(self) -> Option<StoreTrouble> {
+    pub const fn problem_of_missed(self) -> Option<StoreProblem> {
         match self {
-            StoreHealth::Awaited(OnRecord::Down) => Some(StoreTrouble::Down),
-            StoreHealth::Awaited(_) => Some(StoreTrouble::Disconnected),
-            known => known.trouble(),
+            StoreHealth::Awaited(OnRecord::Down) => Some(StoreProblem::Down),
+            StoreHealth::Awaited(_) => Some(StoreProblem::Disconnected),
+            known => known.problem(),
         }
     }
 }
 
 /// Why replicas on a store do not count. It has fewer cases than [`StoreHealth`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum StoreTrouble {
+pub enum StoreProblem {
     /// No heartbeat for a short time.
     Disconnected,
     /// No heartbeat for `max_store_down_time_ms` or longer.
     Down,
-    /// Removed for good. [`StoreHealth::trouble`] also returns this for a store that never registered.
+    /// Removed for good. [`StoreHealth::problem`] also returns this for a store that never registered.
     Gone,
     /// Never registered with this group. After a restore, the store may well be alive.
     Unregistered,
 }
 
-impl StoreTrouble {
+impl StoreProblem {
     /// The end of a sentence about the store, for people.
     #[must_use]
     pub const fn words(self) -> &'static str {
         match self {
-            StoreTrouble::Disconnected => "is disconnected",
-            StoreTrouble::Down => "is down",
-            StoreTrouble::Gone => "was removed",
-            StoreTrouble::Unregistered => "is unknown to PD (restart its process, which then registers it)",
+            StoreProblem::Disconnected => "is disconnected",
+            StoreProblem::Down => "is down",
+            StoreProblem::Gone => "was removed",
+            StoreProblem::Unregistered => "is unknown to PD (restart its process, which then registers it)",
         }
     }
 }

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 use super::peer::{PeerHealth, Reported, StoreStatus};
 use super::rule_matcher::RuleMatcher;
-use super::{RepairTimes, TroubleKinds};
+use super::{ProblemKinds, RepairTimes};
 use crate::index::StoreSlot;
 use crate::model::{Peer, PeerId, PeerRole, StoreHealth, has_majority};
 use crate::operator::{Cause, Step, TargetRole};
@@ -222,7 +222,7 @@ impl RegionFit {
 
     /// The ways in which the Region does not satisfy its rules.
     #[must_use]
-    pub fn kinds(&self) -> TroubleKinds {
+    pub fn kinds(&self) -> ProblemKinds {
         let voters = self.voters();
         let placed = self.peers.iter().filter(|p| p.place != Place::KeptApart).count();
         let any = |is: fn(&PeerFit) -> bool| self.peers.iter().any(is);
@@ -232,16 +232,16 @@ impl RegionFit {
         };
         let moves_away =
             |p: &PeerFit| p.health.store.is_offline && p.health.store.health != StoreHealth::Removed;
-        let mut kinds = TroubleKinds::default();
-        kinds.add_if(voters.count < self.wanted, TroubleKinds::MISSING);
-        kinds.add_if(any(|p| p.health.state().is_lost()), TroubleKinds::DOWN);
-        kinds.add_if(any(|p| p.health.is_pending), TroubleKinds::PENDING);
-        kinds.add_if(any(moves_away), TroubleKinds::OFFLINE);
+        let mut kinds = ProblemKinds::default();
+        kinds.add_if(voters.count < self.wanted, ProblemKinds::MISSING);
+        kinds.add_if(any(|p| p.health.state().is_lost()), ProblemKinds::DOWN);
+        kinds.add_if(any(|p| p.health.is_pending), ProblemKinds::PENDING);
+        kinds.add_if(any(moves_away), ProblemKinds::OFFLINE);
         let is_unplaced = self.is_joint() || voters.count > self.wanted || any(is_unplaced_learner);
-        kinds.add_if(is_unplaced || self.has_misplaced_peer(), TroubleKinds::UNPLACED);
-        kinds.add_if(!voters.has_majority, TroubleKinds::UNAVAILABLE);
-        kinds.add_if(placed < self.replicas, TroubleKinds::MISS_PEER);
-        kinds.add_if(placed > self.replicas, TroubleKinds::EXTRA_PEER);
+        kinds.add_if(is_unplaced || self.has_misplaced_peer(), ProblemKinds::UNPLACED);
+        kinds.add_if(!voters.has_majority, ProblemKinds::UNAVAILABLE);
+        kinds.add_if(placed < self.replicas, ProblemKinds::MISS_PEER);
+        kinds.add_if(placed > self.replicas, ProblemKinds::EXTRA_PEER);
         kinds
     }
 }

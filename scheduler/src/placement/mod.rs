@@ -18,7 +18,7 @@ mod zones;
 
 pub use fit::{PeerFit, Place, RegionFit, RuleFit, Surplus, Voters};
 pub(crate) use fit::{PeerOnStore, fit};
-pub use kinds::TroubleKinds;
+pub use kinds::ProblemKinds;
 pub use peer::{PeerHealth, PeerState, StoreStatus};
 pub(crate) use peer::{Reported, keeps_voters};
 pub use shortage::Shortage;
@@ -85,7 +85,7 @@ impl Placement {
 
     fn has_same_stores(&self, other: &Placement) -> bool {
         let key = |s: &StoreStatus| {
-            (s.health.trouble(), s.health.trouble_of_missed(), s.is_offline, s.is_exclusive)
+            (s.health.problem(), s.health.problem_of_missed(), s.is_offline, s.is_exclusive)
         };
         self.stores.iter().map(key).eq(other.stores.iter().map(key)) && self.zones == other.zones
     }
@@ -104,7 +104,7 @@ impl Placement {
         let is_satisfied = unhealthy_peers.is_none() && self.all_voters_stay(region, list);
         let fit = || self.fit(region, list, unhealthy_peers);
         debug_assert!(
-            !is_satisfied || fit().kinds() == TroubleKinds::default(),
+            !is_satisfied || fit().kinds() == ProblemKinds::default(),
             "the quick check agrees with the fit"
         );
         (!is_satisfied).then(fit)

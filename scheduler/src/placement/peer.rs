@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::{
-    DownPeer, OnRecord, Peer, PeerId, RegionReport, RegionView, StoreHealth, StoreTrouble, Time,
+    DownPeer, OnRecord, Peer, PeerId, RegionReport, RegionView, StoreHealth, StoreProblem, Time,
 };
 use crate::operator::Cause;
 
@@ -51,13 +51,13 @@ impl StoreStatus {
     /// When the Regions of this store lost their leaders: at its restart, or at its last heartbeat if it is silent.
     #[must_use]
     pub fn leaders_lost_at(&self) -> Option<Time> {
-        if self.health.trouble().is_some() { Some(self.silent_since) } else { self.restarted_at }
+        if self.health.problem().is_some() { Some(self.silent_since) } else { self.restarted_at }
     }
 }
 
 /// Answers [`StoreStatus::keeps_voters`] without the cost of a whole status.
 pub(crate) fn keeps_voters(health: StoreHealth, is_offline: bool) -> bool {
-    health.trouble().is_none() && !is_offline
+    health.problem().is_none() && !is_offline
 }
 
 /// The part of a Region heartbeat that affects the fit.
@@ -119,7 +119,7 @@ pub enum PeerState {
     /// Lost: the leader cannot reach the peer, although its store sends heartbeats.
     Down,
     /// Lost because of its store.
-    StoreLost(StoreTrouble),
+    StoreLost(StoreProblem),
 }
 
 impl PeerState {
@@ -160,12 +160,12 @@ impl PeerHealth {
     pub fn state(&self) -> PeerState {
         let store = self.store.health;
         let is_down = self.down_s.is_some();
-        match if is_down { store.trouble_of_missed() } else { store.trouble() } {
+        match if is_down { store.problem_of_missed() } else { store.problem() } {
             // PD has a record of each store that was removed for good, and its state is not Up.
-            Some(StoreTrouble::Gone) if !self.store.is_offline => {
-                PeerState::StoreLost(StoreTrouble::Unregistered)
+            Some(StoreProblem::Gone) if !self.store.is_offline => {
+                PeerState::StoreLost(StoreProblem::Unregistered)
             }
-            Some(trouble) => PeerState::StoreLost(trouble),
+            Some(problem) => PeerState::StoreLost(problem),
             None if is_down => PeerState::Down,
             None if self.is_pending => PeerState::Pending,
             None if self.store.is_offline => PeerState::Offline,
@@ -200,7 +200,7 @@ impl PeerHealth {
     pub(super) fn must_go(&self, times: &RepairTimes) -> Option<Cause> {
         // A new leader can report a healthy peer as down for hours, so the reported time does not count alone.
         let is_confirmed =
-            self.is_confirmed_down || self.store.health.trouble_of_missed() == Some(StoreTrouble::Down);
+            self.is_confirmed_down || self.store.health.problem_of_missed() == Some(StoreProblem::Down);
         let is_long = |down_s: u64| down_s.saturating_mul(1_000) >= times.max_store_down_time_ms;
         let is_missed = is_confirmed && self.down_s.is_some_and(is_long) && !self.store.is_held;
         // A leader has just reported its Region, so it is alive even if its store sends no heartbeats.

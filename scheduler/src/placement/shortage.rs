@@ -6,7 +6,7 @@ use std::fmt;
 
 use super::{Placement, StoreStatus};
 use crate::index::StoreSlot;
-use crate::model::StoreTrouble;
+use crate::model::StoreProblem;
 use crate::refusal::Refusal;
 use crate::rules::{ResolvedList, ResolvedRule, RuleName};
 
@@ -103,7 +103,7 @@ impl Placement {
     /// do not count: the store keeps their replicas until another store can take them, or until the rule is removed.
     pub(crate) fn too_few_stores_without(&self, without: StoreSlot) -> Option<Shortage> {
         let is_there = |s: &StoreStatus| {
-            matches!(s.health.trouble(), None | Some(StoreTrouble::Disconnected)) && !s.is_offline
+            matches!(s.health.problem(), None | Some(StoreProblem::Disconnected)) && !s.is_offline
         };
         let shortage = |rule: &ResolvedRule| {
             let left = self.matching(rule, is_there).into_iter().filter(|store| *store != without).count();

@@ -71,7 +71,7 @@ fn region_checks_count_all_peers_as_tikv_pd_does() {
     let kinds = |peers| {
         let kinds = fit_of(peers).kinds();
         let is = |kind| kinds.has(kind);
-        (is(TroubleKinds::MISSING), is(TroubleKinds::MISS_PEER), is(TroubleKinds::EXTRA_PEER))
+        (is(ProblemKinds::MISSING), is(ProblemKinds::MISS_PEER), is(ProblemKinds::EXTRA_PEER))
     };
     assert_eq!(kinds("v v v!"), (false, false, false));
     assert_eq!(kinds("v v"), (true, true, false));

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use input::number_text::{bytes, count, duration, percent};
 
-use super::classify::RegionTrouble;
+use super::classify::RegionProblem;
 use super::finding::{ClusterHealth, Finding, FindingSubject, RegionCause, SUBJECTS_MAX};
 use super::progress::heard;
 use super::survey_input::{SurveyInput, SurveyStore};
-use super::unhealthy_regions::RegionProblem;
+use super::unhealthy_regions::ProblemDetails;
 use super::{Outage, RepairStop, Survey, outages};
-use crate::model::{RegionId, StoreId, StoreTrouble, Time};
+use crate::model::{RegionId, StoreId, StoreProblem, Time};
 use crate::refusal::{Refusal, RefusalKind};
 
 /// Every move has pending and leftover peers for a while, and crowded Regions are moved apart. They are reported only
@@ -28,13 +28,13 @@ const EVICTED_STAYS_MS: u64 = 60 * 60 * 1000;
 /// The kind of a finding, the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FindingKind {
-    Region(RegionTrouble),
+    Region(RegionProblem),
     /// Key ranges without a Region.
     Holes,
     /// Regions that no leader reports, although a majority of their stores is connected.
     RegionSilent,
     /// Stores without heartbeats that no finding about Regions names as its cause.
-    StoreSilent(StoreTrouble),
+    StoreSilent(StoreProblem),
     /// Stores that report damaged replicas, with the total for all of them.
     Damaged {
         replicas: u64,
@@ -89,19 +89,19 @@ impl Finding {
         let outage = self.outage.as_ref().map(Outage::words);
         let mut next = Vec::new();
         let (code, summary) = match self.kind {
-            FindingKind::Region(RegionTrouble::NoQuorum) => {
+            FindingKind::Region(RegionProblem::NoQuorum) => {
                 ("REGION_NO_QUORUM", format!("{regions} {has} lost quorum{because}"))
             }
-            FindingKind::Region(RegionTrouble::LastReplica) => {
+            FindingKind::Region(RegionProblem::LastReplica) => {
                 ("REGION_LAST_REPLICA", format!("{regions} {has} only one healthy replica left{because}"))
             }
-            FindingKind::Region(RegionTrouble::Short) => {
+            FindingKind::Region(RegionProblem::Short) => {
                 ("REGION_SHORT", format!("{regions} {has} too few healthy replicas{because}"))
             }
-            FindingKind::Region(RegionTrouble::Pending) => {
+            FindingKind::Region(RegionProblem::Pending) => {
                 ("REGION_PENDING", format!("{regions} {has} a replica that is not catching up"))
             }
-            FindingKind::Region(RegionTrouble::Leftover) => (
+            FindingKind::Region(RegionProblem::Leftover) => (
                 "REGION_LEFTOVER",
                 format!("{regions} still {has} a surplus peer or an unfinished membership change"),
             ),
@@ -117,7 +117,7 @@ impl Finding {
                 "REGION_SILENT",
                 format!("{regions} {has} not been reported by a leader and may be unavailable"),
             ),
-            FindingKind::StoreSilent(StoreTrouble::Disconnected) => {
+            FindingKind::StoreSilent(StoreProblem::Disconnected) => {
                 ("STORE_DISCONNECTED", outage.unwrap_or_else(|| format!("{stores} {is} disconnected")))
             }
             // No heartbeats are expected from a removed or unknown store, so this one is down.
@@ -260,7 +260,7 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
         && blamed.is_empty()
         && !all_are_silent
         // A store with only learners is not blamed yet, and may be restarting or on hold.
-        && !input.expected().any(|store| store.status.health.trouble() == Some(StoreTrouble::Disconnected))
+        && !input.expected().any(|store| store.status.health.problem() == Some(StoreProblem::Disconnected))
     {
         let (in_service, needed) = (shortage.stores as u64, shortage.needed as u64);
         findings.push(Finding {
@@ -373,11 +373,11 @@ impl FirstSeen {
 /// stay.
 fn regions(survey: &Survey) -> Vec<Finding> {
     let (now, all_stores) = (survey.input.at, all_silent(&survey.input));
-    let finding_key = |problem: &RegionProblem| finding_key(problem, now, all_stores);
+    let finding_key = |problem: &ProblemDetails| finding_key(problem, now, all_stores);
     let mut groups: BTreeMap<FindingKey, Finding> = BTreeMap::new();
-    for trouble in survey.pages.iter().map(|page| &page.trouble) {
+    for problems in survey.pages.iter().map(|page| &page.problems) {
         let mut names_wanted = false;
-        for alike in trouble.alike() {
+        for alike in problems.alike() {
             let Some(finding_key) = finding_key(&alike.problem) else { continue };
             let finding = groups.entry(finding_key).or_insert_with(|| Finding {
                 cause: finding_key.1,
@@ -400,7 +400,7 @@ fn regions(survey: &Survey) -> Vec<Finding> {
         if !names_wanted {
             continue;
         }
-        for (region, problem) in trouble.regions() {
+        for (region, problem) in problems.regions() {
             let finding = finding_key(problem).and_then(|finding_key| groups.get_mut(&finding_key));
             if let Some(finding) = finding.filter(|finding| finding.subjects.len() < SUBJECTS_MAX) {
                 finding.subjects.push(FindingSubject::Region(region.region));
@@ -427,28 +427,28 @@ fn short_rule(survey: &Survey, regions: &[FindingSubject]) -> Option<Refusal> {
 }
 
 /// The problem and its cause, as they are reported.
-type FindingKey = (RegionTrouble, Option<RegionCause>);
+type FindingKey = (RegionProblem, Option<RegionCause>);
 
-fn finding_key(problem: &RegionProblem, now: Time, all_stores: Option<RegionCause>) -> Option<FindingKey> {
+fn finding_key(problem: &ProblemDetails, now: Time, all_stores: Option<RegionCause>) -> Option<FindingKey> {
     let stays = now.ms_since(problem.since) >= STAYS_MS;
     let stays_thin = problem.thin_since.is_some_and(|since| now.ms_since(since) >= STAYS_MS);
-    let trouble = match problem.trouble? {
-        trouble if stays_thin => trouble.min(RegionTrouble::LastReplica),
-        trouble => trouble,
+    let worst = match problem.worst? {
+        worst if stays_thin => worst.min(RegionProblem::LastReplica),
+        worst => worst,
     };
-    let is_reported = match trouble {
-        RegionTrouble::NoQuorum | RegionTrouble::LastReplica | RegionTrouble::Short => true,
-        RegionTrouble::Pending | RegionTrouble::Leftover => stays,
+    let is_reported = match worst {
+        RegionProblem::NoQuorum | RegionProblem::LastReplica | RegionProblem::Short => true,
+        RegionProblem::Pending | RegionProblem::Leftover => stays,
     };
     // If all stores are silent, no single store is the cause.
-    let cause = all_stores.filter(|_| trouble == RegionTrouble::NoQuorum).or(problem.cause);
-    is_reported.then_some((trouble, cause))
+    let cause = all_stores.filter(|_| worst == RegionProblem::NoQuorum).or(problem.cause);
+    is_reported.then_some((worst, cause))
 }
 
 /// The common cause when all expected stores are silent. With only one store, it is clearer to name that store.
 fn all_silent(input: &SurveyInput) -> Option<RegionCause> {
     let stores = input.expected().count() as u64;
-    let is_silent = |s: &SurveyStore| s.status.health.trouble().is_some();
+    let is_silent = |s: &SurveyStore| s.status.health.problem().is_some();
     (stores > 1 && input.expected().all(is_silent)).then_some(RegionCause::AllStores(stores))
 }
 
@@ -484,10 +484,10 @@ fn count_store(finding: &mut Finding, store: StoreId, since: Option<Time>) {
 
 /// Stores without heartbeats, unless a finding about Regions already names them.
 fn silent_stores(input: &SurveyInput, blamed: &[StoreId]) -> impl Iterator<Item = Finding> + use<> {
-    let mut kinds: BTreeMap<StoreTrouble, Finding> = BTreeMap::new();
+    let mut kinds: BTreeMap<StoreProblem, Finding> = BTreeMap::new();
     for store in input.expected().filter(|s| !blamed.contains(&s.store)) {
-        let Some(trouble) = store.status.health.trouble() else { continue };
-        let finding = kinds.entry(trouble).or_insert_with(|| Finding::of(FindingKind::StoreSilent(trouble)));
+        let Some(problem) = store.status.health.problem() else { continue };
+        let finding = kinds.entry(problem).or_insert_with(|| Finding::of(FindingKind::StoreSilent(problem)));
         count_store(finding, store.store, Some(store.status.silent_since));
     }
     kinds.into_values()

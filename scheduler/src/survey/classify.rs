@@ -2,11 +2,11 @@
 
 use super::finding::RegionCause;
 use crate::model::{StoreId, Time};
-use crate::placement::{PeerFit, PeerState, RegionFit, TroubleKinds};
+use crate::placement::{PeerFit, PeerState, ProblemKinds, RegionFit};
 
 /// The problem of a Region. If there are several, only the worst counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum RegionTrouble {
+pub enum RegionProblem {
     /// Half of the voters or more are lost.
     NoQuorum,
     /// Only one voter is alive, or all other living voters have been far behind for a long time.
@@ -23,8 +23,8 @@ pub enum RegionTrouble {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Classified {
     /// None when the Region only waits for a drain, or for a store that its rule allows.
-    pub trouble: Option<RegionTrouble>,
-    pub kinds: TroubleKinds,
+    pub worst: Option<RegionProblem>,
+    pub kinds: ProblemKinds,
     pub cause: Option<RegionCause>,
     /// The last heartbeat of the store that is the cause.
     pub since: Option<Time>,
@@ -66,28 +66,28 @@ pub(super) fn classify(
     let too_few =
         |lost: Option<Lost>| (lost.is_none() && lacks_stores()).then_some(RegionCause::TooFewStores);
     let is_new = voters.count == 1 && conf_ver <= CONF_VER_FIRST_MAX;
-    let (trouble, blamed, other) = if !voters.has_majority {
+    let (worst, blamed, other) = if !voters.has_majority {
         // The cause is the store that was lost last, because the majority was lost with it.
-        (Some(RegionTrouble::NoQuorum), last, None)
+        (Some(RegionProblem::NoQuorum), last, None)
     } else if is_new && wanted > 1 {
         // No replica was lost: every new Raft group starts with one voter.
-        (Some(RegionTrouble::Short), None, too_few(None).or(Some(RegionCause::FirstReplicas)))
+        (Some(RegionProblem::Short), None, too_few(None).or(Some(RegionCause::FirstReplicas)))
     } else if voters.living <= 1 && wanted > 1 || fit.has_last_copy() {
-        (Some(RegionTrouble::LastReplica), last, too_few(last))
+        (Some(RegionProblem::LastReplica), last, too_few(last))
     } else if voters.living < wanted {
-        (Some(RegionTrouble::Short), first, too_few(first))
-    } else if kinds.has(TroubleKinds::PENDING) {
-        (Some(RegionTrouble::Pending), None, None)
-    } else if kinds.has(TroubleKinds::UNPLACED) && !fit.has_misplaced_peer() || kinds.has(TroubleKinds::DOWN)
+        (Some(RegionProblem::Short), first, too_few(first))
+    } else if kinds.has(ProblemKinds::PENDING) {
+        (Some(RegionProblem::Pending), None, None)
+    } else if kinds.has(ProblemKinds::UNPLACED) && !fit.has_misplaced_peer() || kinds.has(ProblemKinds::DOWN)
     {
-        (Some(RegionTrouble::Leftover), first, None)
+        (Some(RegionProblem::Leftover), first, None)
     } else {
         (None, None, None)
     };
     let is_silent = |lost: &Lost| matches!(lost.cause, RegionCause::Store(..));
     let also = first.filter(|_| !voters.has_majority).map(|lost| lost.store);
     Some(Classified {
-        trouble,
+        worst,
         kinds,
         cause: blamed.map(|lost| lost.cause).or(other),
         since: blamed.filter(is_silent).map(|lost| lost.since),
@@ -100,9 +100,9 @@ impl Lost {
     fn of(peer: &PeerFit) -> Option<Lost> {
         let store = peer.peer.store;
         match peer.health.state() {
-            PeerState::StoreLost(trouble) => {
+            PeerState::StoreLost(problem) => {
                 let since = peer.health.store.silent_since;
-                Some(Lost { since, store, cause: RegionCause::Store(store, trouble) })
+                Some(Lost { since, store, cause: RegionCause::Store(store, problem) })
             }
             PeerState::Down => {
                 // Sort by the time without contact, the longest first. These values are larger than any real time, so

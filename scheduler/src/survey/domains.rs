@@ -6,7 +6,7 @@ use input::number_text::grouped;
 
 use crate::cluster::Cluster;
 use crate::index::{RegionReader, RegionRef, StoreSlot};
-use crate::model::{PeerRole, StoreId, StoreLabel, StoreTrouble, has_majority};
+use crate::model::{PeerRole, StoreId, StoreLabel, StoreProblem, has_majority};
 
 /// The labels that count as levels while `location-labels` is empty, the widest first.
 const USUAL_LEVELS: [&str; 3] = ["zone", "rack", "host"];
@@ -32,8 +32,8 @@ pub struct Outage {
     pub stores: Vec<StoreId>,
     /// Number of all stores at this location.
     pub of: usize,
-    /// The trouble of the store that has been silent for the shortest time.
-    pub trouble: StoreTrouble,
+    /// The problem of the store that has been silent for the shortest time.
+    pub problem: StoreProblem,
 }
 
 /// The largest single loss after which every Region still has its majority.
@@ -113,7 +113,7 @@ impl Domains {
     pub(super) fn outages(
         &self,
         expected: &BTreeSet<StoreId>,
-        failed: &BTreeMap<StoreId, StoreTrouble>,
+        failed: &BTreeMap<StoreId, StoreProblem>,
     ) -> Vec<Outage> {
         let stores = self.stores.iter().filter(|(id, _)| expected.contains(id) || failed.contains_key(id));
         let stores: Vec<_> = stores.collect();
@@ -135,7 +135,7 @@ impl Domains {
         &self,
         domain: &[&(StoreId, Vec<String>)],
         depth: usize,
-        failed: &BTreeMap<StoreId, StoreTrouble>,
+        failed: &BTreeMap<StoreId, StoreProblem>,
     ) -> Vec<Outage> {
         match self.outage(domain, depth, failed) {
             None => Vec::new(),
@@ -154,19 +154,19 @@ impl Domains {
         &self,
         domain: &[&(StoreId, Vec<String>)],
         depth: usize,
-        failed: &BTreeMap<StoreId, StoreTrouble>,
+        failed: &BTreeMap<StoreId, StoreProblem>,
     ) -> Option<Outage> {
         let mut stores: Vec<StoreId> =
             domain.iter().map(|(id, _)| *id).filter(|id| failed.contains_key(id)).collect();
         stores.sort_unstable();
-        let trouble = stores.iter().map(|id| failed[id]).min()?;
+        let problem = stores.iter().map(|id| failed[id]).min()?;
         let values = &domain[0].1[..depth];
         // Stores without a label do not share a location.
         let values = if values.last().is_some_and(String::is_empty) { &[] } else { values };
         let labels = self.levels.iter().zip(values).filter(|(_, value)| !value.is_empty());
         let location =
             labels.map(|(key, value)| StoreLabel { key: key.clone(), value: value.clone() }).collect();
-        Some(Outage { location, stores, of: domain.len(), trouble })
+        Some(Outage { location, stores, of: domain.len(), problem })
     }
 }
 
@@ -226,10 +226,10 @@ impl Outage {
         };
         let labels: Vec<String> =
             self.location.iter().map(|label| format!("{} {}", label.key, label.value)).collect();
-        let trouble = if self.trouble == StoreTrouble::Down { "down" } else { "disconnected" };
+        let problem = if self.problem == StoreProblem::Down { "down" } else { "disconnected" };
         if labels.is_empty() {
-            return format!("{failed} stores are {trouble}");
+            return format!("{failed} stores are {problem}");
         }
-        format!("{stores} stores in {} are {trouble}", labels.join(", "))
+        format!("{stores} stores in {} are {problem}", labels.join(", "))
     }
 }

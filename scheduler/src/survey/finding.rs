@@ -6,7 +6,7 @@ use input::number_text::count;
 use super::checks::FindingKind;
 use super::domains::{Outage, Survives};
 use super::progress::ReportProgress;
-use crate::model::{RegionId, StoreId, StoreTrouble, Time};
+use crate::model::{RegionId, StoreId, StoreProblem, Time};
 use crate::placement::Shortage;
 use crate::refusal::Refusal;
 
@@ -21,7 +21,7 @@ pub const SUBJECTS_MAX: usize = 50;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RegionCause {
     /// A store with a problem.
-    Store(StoreId, StoreTrouble),
+    Store(StoreId, StoreProblem),
     /// Leaders cannot reach their peers on this store, although it sends heartbeats.
     PeerDown(StoreId),
     /// Too few stores in service match a placement rule of the Region. [`Finding::reason`] names the rule.
@@ -140,9 +140,9 @@ impl Finding {
     pub(super) fn because(&self) -> String {
         let cause = match self.cause {
             None => String::new(),
-            Some(RegionCause::Store(store, trouble)) => match &self.outage {
+            Some(RegionCause::Store(store, problem)) => match &self.outage {
                 Some(outage) => format!(" because {}", outage.words()),
-                None => format!(" because store {store} {}", trouble.words()),
+                None => format!(" because store {store} {}", problem.words()),
             },
             Some(RegionCause::PeerDown(store)) => {
                 format!(" because leaders get no response from their peers on store {store}")

@@ -9,7 +9,7 @@ use super::sums::{PageSum, Totals};
 use super::{Survey, rule_names};
 use crate::index::{PageNo, RegionBatch, RegionCursor, StoreSlot};
 use crate::model::{RegionId, StoreId};
-use crate::placement::TroubleKinds;
+use crate::placement::ProblemKinds;
 
 /// The requested map.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,7 +125,7 @@ impl Survey {
         // there is room.
         let all_open = batches.len() * 4 <= cells;
         let unhealthy =
-            batches.iter().filter(|batch| self.known(batch).is_some_and(PageSum::has_trouble)).count();
+            batches.iter().filter(|batch| self.known(batch).is_some_and(PageSum::has_problems)).count();
         let open_unhealthy = unhealthy * 4 <= cells;
         let mut items = Vec::with_capacity(batches.len());
         for (n, batch) in batches.iter().enumerate() {
@@ -135,7 +135,7 @@ impl Survey {
             let sum = self.known(batch);
             let ops = operators.get(&batch.page_no()).map_or(&[][..], Vec::as_slice);
             let opened =
-                all_open || is_edge || is_last || (open_unhealthy && sum.is_none_or(PageSum::has_trouble));
+                all_open || is_edge || is_last || (open_unhealthy && sum.is_none_or(PageSum::has_problems));
             match sum {
                 Some(sum) if !opened => items.push(whole(batch, sum, ops)),
                 sum => push_entries(batch, sum, ops, &mut items),
@@ -168,14 +168,14 @@ impl Survey {
 
 impl CellTrouble {
     /// Adds `count` Regions with these problems. `example` is one of them.
-    fn add(&mut self, kinds: TroubleKinds, count: u64, example: Option<RegionId>) {
+    fn add(&mut self, kinds: ProblemKinds, count: u64, example: Option<RegionId>) {
         let counted = |kind| if kinds.has(kind) { count } else { 0 };
-        self.unavailable += counted(TroubleKinds::UNAVAILABLE);
-        self.missing += counted(TroubleKinds::MISSING);
-        self.down += counted(TroubleKinds::DOWN);
-        self.pending += counted(TroubleKinds::PENDING);
-        self.offline += counted(TroubleKinds::OFFLINE);
-        self.unplaced += counted(TroubleKinds::UNPLACED);
+        self.unavailable += counted(ProblemKinds::UNAVAILABLE);
+        self.missing += counted(ProblemKinds::MISSING);
+        self.down += counted(ProblemKinds::DOWN);
+        self.pending += counted(ProblemKinds::PENDING);
+        self.offline += counted(ProblemKinds::OFFLINE);
+        self.unplaced += counted(ProblemKinds::UNPLACED);
         self.regions += count;
         self.example = self.example.or(example);
     }
@@ -210,7 +210,7 @@ fn push_entries(
             item.totals = region.counters(Totals::of);
             item.leaders.extend(region.leader_slot().map(|slot| (slot, 1)));
             item.operators = u64::from(operators.contains(&region.id()));
-            if let Some((_, problem)) = sum.and_then(|sum| sum.trouble.at(region.position())) {
+            if let Some((_, problem)) = sum.and_then(|sum| sum.problems.at(region.position())) {
                 item.trouble.add(problem.kinds, 1, Some(region.id()));
             }
         } else {
@@ -223,12 +223,12 @@ fn push_entries(
 /// One item for the whole page.
 fn whole(batch: &RegionBatch<'_>, sum: &PageSum, operators: &[RegionId]) -> Item {
     let mut trouble = CellTrouble { holes: u64::from(sum.holes), ..CellTrouble::default() };
-    for alike in sum.trouble.alike() {
+    for alike in sum.problems.alike() {
         trouble.add(alike.problem.kinds, alike.count, None);
     }
     // `min_by_key` returns the first of several equal items.
     let worst =
-        sum.trouble.regions().min_by_key(|(_, problem)| !problem.kinds.has(TroubleKinds::UNAVAILABLE));
+        sum.problems.regions().min_by_key(|(_, problem)| !problem.kinds.has(ProblemKinds::UNAVAILABLE));
     trouble.example = worst.map(|(region, _)| region.region);
     Item {
         start: batch.page_start(),

@@ -26,7 +26,7 @@ mod unhealthy_regions;
 use bytes::Bytes;
 
 pub use checks::FindingKind;
-pub use classify::RegionTrouble;
+pub use classify::RegionProblem;
 pub(crate) use domains::Domains;
 pub use domains::{Outage, Survives};
 pub use finding::{ClusterHealth, Finding, FindingSubject, RegionCause};
@@ -131,9 +131,9 @@ impl Survey {
                 }
                 known => {
                     let checked = checker.page(&batch, &unhealthy, known.as_ref());
-                    let unhealthy = |at: &usize| (checked.trouble.region(*at), pages.len(), *at);
+                    let unhealthy = |at: &usize| (checked.problems.region(*at), pages.len(), *at);
                     undated.extend(checker.undated.iter().map(unhealthy));
-                    left.extend(known.map(|sum| sum.trouble).filter(|was| was.len() > checker.still));
+                    left.extend(known.map(|sum| sum.problems).filter(|was| was.len() > checker.still));
                     checked
                 }
             };
@@ -159,7 +159,7 @@ impl Survey {
             pages.push(sum);
         }
         self.turn = (self.turn + 1) % TURNS;
-        left.extend(before.into_iter().flatten().map(|sum| sum.trouble));
+        left.extend(before.into_iter().flatten().map(|sum| sum.problems));
         date(&mut pages, undated, &left);
         (self.pages, self.places) = (pages, new_places);
         self.learn();
@@ -210,7 +210,7 @@ fn date(pages: &mut [PageSum], mut undated: Vec<Undated>, left: &[UnhealthyRegio
     for known in left.iter().flat_map(UnhealthyRegions::known) {
         if let Ok(found) = undated.binary_search_by_key(&known.region, |(region, ..)| *region) {
             let (_, page, place) = undated[found];
-            pages[page].trouble.date(place, &known);
+            pages[page].problems.date(place, &known);
         }
     }
 }

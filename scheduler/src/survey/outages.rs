@@ -6,20 +6,20 @@ use super::checks::FindingKind;
 use super::domains::Outage;
 use super::finding::{Finding, FindingSubject, RegionCause, SUBJECTS_MAX};
 use super::survey_input::SurveyInput;
-use crate::model::{StoreId, StoreTrouble};
+use crate::model::{StoreId, StoreProblem};
 
 /// The stores that have failed together. A new leader learns of some from the reports of Regions first.
 pub(super) fn find(input: &SurveyInput, findings: &[Finding]) -> Vec<Outage> {
-    let silent = input.expected().filter_map(|store| Some((store.store, store.status.health.trouble()?)));
-    let failed: BTreeMap<StoreId, StoreTrouble> = silent.chain(findings.iter().filter_map(blamed)).collect();
+    let silent = input.expected().filter_map(|store| Some((store.store, store.status.health.problem()?)));
+    let failed: BTreeMap<StoreId, StoreProblem> = silent.chain(findings.iter().filter_map(blamed)).collect();
     let expected: BTreeSet<StoreId> = input.expected().map(|store| store.store).collect();
     if failed.len() < 2 { Vec::new() } else { input.domains.outages(&expected, &failed) }
 }
 
-fn blamed(finding: &Finding) -> Option<(StoreId, StoreTrouble)> {
+fn blamed(finding: &Finding) -> Option<(StoreId, StoreProblem)> {
     match finding.cause? {
-        RegionCause::Store(store, trouble @ (StoreTrouble::Disconnected | StoreTrouble::Down)) => {
-            Some((store, trouble))
+        RegionCause::Store(store, problem @ (StoreProblem::Disconnected | StoreProblem::Down)) => {
+            Some((store, problem))
         }
         _ => None,
     }
@@ -41,7 +41,7 @@ pub(super) fn join(findings: Vec<Finding>, outages: &[Outage]) -> Vec<Finding> {
         {
             Some(known) => add(known, finding),
             None => {
-                let cause = Some(RegionCause::Store(outage.stores[0], outage.trouble));
+                let cause = Some(RegionCause::Store(outage.stores[0], outage.problem));
                 joined.push(Finding { cause, outage: Some(outage.clone()), ..finding });
             }
         }
@@ -69,6 +69,6 @@ pub(super) fn of_stores(input: &SurveyInput, outage: &Outage) -> Finding {
         since: stores.map(|store| store.status.silent_since).min(),
         subjects: outage.stores.iter().take(SUBJECTS_MAX).copied().map(FindingSubject::Store).collect(),
         outage: Some(outage.clone()),
-        ..Finding::of(FindingKind::StoreSilent(outage.trouble))
+        ..Finding::of(FindingKind::StoreSilent(outage.problem))
     }
 }

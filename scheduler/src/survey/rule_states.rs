@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Survey;
-use super::classify::RegionTrouble;
+use super::classify::RegionProblem;
 use crate::model::RegionId;
 use crate::placement::Shortage;
 use crate::refusal::Refusal;
@@ -27,9 +27,9 @@ impl Survey {
     pub fn unmet_rules(&self) -> BTreeMap<(String, String), RuleState> {
         let placement = &self.input.placement;
         let mut unmet: BTreeMap<(&str, &str), RuleState> = BTreeMap::new();
-        let unhealthy = self.pages.iter().flat_map(|page| page.trouble.regions());
+        let unhealthy = self.pages.iter().flat_map(|page| page.problems.regions());
         let short: BTreeSet<RegionId> = unhealthy
-            .filter(|(_, problem)| problem.trouble.is_some_and(|trouble| trouble <= RegionTrouble::Short))
+            .filter(|(_, problem)| problem.worst.is_some_and(|worst| worst <= RegionProblem::Short))
             .map(|(region, _)| region.region)
             .collect();
         self.reader.for_each_region(|region| {

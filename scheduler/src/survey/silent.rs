@@ -4,7 +4,7 @@
 //! for hours. But a new leader reports at once. So a Region has no leader if the store of its last leader restarted or
 //! disappeared, and no heartbeat has arrived since.
 
-use super::classify::RegionTrouble;
+use super::classify::RegionProblem;
 use super::unhealthy_regions::UnhealthyRegions;
 use crate::index::RegionBatch;
 use crate::model::{RegionId, Time};
@@ -45,7 +45,7 @@ impl Silent {
     /// is known.
     pub fn of(
         batch: &RegionBatch<'_>,
-        trouble: &UnhealthyRegions,
+        problems: &UnhealthyRegions,
         placement: &Placement,
         before: &Silent,
         now: Time,
@@ -59,8 +59,8 @@ impl Silent {
                 continue;
             };
             let has_majority = || {
-                let problem = trouble.at(region.position()).and_then(|(_, problem)| problem.trouble);
-                problem != Some(RegionTrouble::NoQuorum)
+                let problem = problems.at(region.position()).and_then(|(_, problem)| problem.worst);
+                problem != Some(RegionProblem::NoQuorum)
             };
             let lost_at = region.leader_slot().and_then(|leader| placement.store(leader).leaders_lost_at());
             if leaderless(last_heartbeat, lost_at, now) && has_majority() {

@@ -9,7 +9,7 @@ use super::classify::classify;
 use super::domains::DomainNumbers;
 use super::silent::Silent;
 use super::survey_input::SurveyInput;
-use super::unhealthy_regions::{RegionProblem, UnhealthyRegions};
+use super::unhealthy_regions::{ProblemDetails, UnhealthyRegions};
 use crate::index::{Counters, PageVersion, RegionBatch, StoreSlot, UnhealthyPeers};
 use crate::model::{RegionId, Time};
 
@@ -61,7 +61,7 @@ pub(super) struct PageSum {
     /// How many Regions of the page each store leads.
     pub leaders: Box<[(StoreSlot, u16)]>,
     pub totals: Totals,
-    pub trouble: UnhealthyRegions,
+    pub problems: UnhealthyRegions,
     /// Computed together with the totals. While there are silent Regions, it is computed at every refresh.
     pub silent: Silent,
 }
@@ -75,8 +75,8 @@ pub(super) struct PageChecker<'a> {
     now: Time,
     leaders: Vec<u16>,
     leading: Vec<StoreSlot>,
-    trouble: UnhealthyRegions,
-    /// Indices in `trouble` of the last page's Regions without a known start time.
+    problems: UnhealthyRegions,
+    /// Indices in `problems` of the last page's Regions without a known start time.
     pub undated: Vec<usize>,
     /// How many Regions of the last page had a problem before and still have one.
     pub still: usize,
@@ -91,7 +91,7 @@ impl<'a> PageChecker<'a> {
             now: input.at,
             leaders: vec![0; stores],
             leading: Vec::new(),
-            trouble: UnhealthyRegions::default(),
+            problems: UnhealthyRegions::default(),
             undated: Vec::new(),
             still: 0,
         }
@@ -107,7 +107,7 @@ impl<'a> PageChecker<'a> {
     ) -> PageSum {
         let (mut regions, mut holes, mut crowded, mut ids_hash) = (0, 0, 0, 0_u64);
         let (mut survives, mut fragile) = (0, 0);
-        self.trouble.clear();
+        self.problems.clear();
         self.undated.clear();
         self.still = 0;
         let mut from = 0;
@@ -129,15 +129,15 @@ impl<'a> PageChecker<'a> {
             let lacks_stores = || self.short_lists.get(list.index()) == Some(&true);
             let classified = fit.and_then(|fit| classify(&fit, region.epoch().conf_ver, lacks_stores));
             let Some(classified) = classified else { continue };
-            let mut problem = RegionProblem::new(&classified, self.now);
-            match before.and_then(|before| before.trouble.known_of(region.id(), &mut from)) {
+            let mut problem = ProblemDetails::new(&classified, self.now);
+            match before.and_then(|before| before.problems.known_of(region.id(), &mut from)) {
                 Some(known) => {
                     known.date(&mut problem);
                     self.still += 1;
                 }
-                None => self.undated.push(self.trouble.len()),
+                None => self.undated.push(self.problems.len()),
             }
-            self.trouble.push(region.id(), region.position(), region.counters(Counters::size_kib), problem);
+            self.problems.push(region.id(), region.position(), region.counters(Counters::size_kib), problem);
         }
         let mut sum = PageSum {
             version: batch.page_version(),
@@ -150,7 +150,7 @@ impl<'a> PageChecker<'a> {
             fragile,
             leaders: self.take_leaders(),
             totals: Totals::default(),
-            trouble: self.trouble.exact(),
+            problems: self.problems.exact(),
             silent: before.map_or_else(Silent::default, |before| before.silent.clone()),
         };
         match before.filter(|before| (before.ids_hash, before.regions) == (ids_hash, regions)) {
@@ -164,7 +164,7 @@ impl<'a> PageChecker<'a> {
     pub fn count(&self, sum: &mut PageSum, batch: &RegionBatch<'_>) {
         sum.totals = Totals::default();
         batch.regions().for_each(|region| sum.totals.add(&region.counters(Totals::of)));
-        sum.silent = Silent::of(batch, &sum.trouble, &self.input.placement, &sum.silent, self.now);
+        sum.silent = Silent::of(batch, &sum.problems, &self.input.placement, &sum.silent, self.now);
     }
 
     fn count_leader(&mut self, leader: Option<StoreSlot>) {
@@ -193,8 +193,8 @@ impl PageSum {
     }
 
     /// True when the page has Regions with problems, or holes.
-    pub fn has_trouble(&self) -> bool {
-        !self.trouble.is_empty() || self.holes > 0
+    pub fn has_problems(&self) -> bool {
+        !self.problems.is_empty() || self.holes > 0
     }
 }
 

@@ -13,7 +13,7 @@ mod stores;
 
 use super::*;
 use crate::index::report;
-use crate::model::{NodeState, RegionReport, StoreId, StoreMeta, StoreStats, StoreTrouble, Time};
+use crate::model::{NodeState, RegionReport, StoreId, StoreMeta, StoreProblem, StoreStats, Time};
 use crate::{Config, Planner};
 
 /// A planner with its survey. Time passes only when a test says so.
@@ -87,7 +87,7 @@ impl Scene {
         let input = self.planner.survey_input(self.now);
         self.survey.refresh(input);
         let health = self.survey.health();
-        assert!(health.findings.iter().all(|f| f.count > 0), "what counts 0 is no trouble: {health:#?}");
+        assert!(health.findings.iter().all(|f| f.count > 0), "what counts 0 is no problem: {health:#?}");
         health
     }
 

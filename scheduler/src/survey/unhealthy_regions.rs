@@ -1,10 +1,10 @@
 //! The Regions of one page that have a problem. Common data is stored once per group. Even if the whole cluster is
 //! lost, this takes only a few bytes per Region.
 
-use super::classify::{Classified, RegionTrouble};
+use super::classify::{Classified, RegionProblem};
 use super::finding::RegionCause;
 use crate::model::{RegionId, StoreId, Time};
-use crate::placement::TroubleKinds;
+use crate::placement::ProblemKinds;
 
 /// A Region with a problem.
 #[derive(Clone, Copy, Debug)]
@@ -20,10 +20,10 @@ pub(super) struct UnhealthyRegion {
 
 /// The data that some Regions of a page have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RegionProblem {
+pub(super) struct ProblemDetails {
     /// None when the Regions only wait for a drain.
-    pub trouble: Option<RegionTrouble>,
-    pub kinds: TroubleKinds,
+    pub worst: Option<RegionProblem>,
+    pub kinds: ProblemKinds,
     pub cause: Option<RegionCause>,
     pub also: Option<StoreId>,
     pub since: Time,
@@ -34,7 +34,7 @@ pub(super) struct RegionProblem {
 /// Regions with the same problem.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SameProblem {
-    pub problem: RegionProblem,
+    pub problem: ProblemDetails,
     /// Number of Regions. 0 when all of them moved to other groups with earlier start times.
     pub count: u64,
     pub kib: u64,
@@ -50,16 +50,16 @@ pub(super) struct UnhealthyRegions {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KnownProblem {
     pub region: RegionId,
-    trouble: Option<RegionTrouble>,
+    worst: Option<RegionProblem>,
     since: Time,
     thin_since: Option<Time>,
 }
 
 impl KnownProblem {
     /// Copies the start times, if the problem is still the same.
-    pub fn date(&self, problem: &mut RegionProblem) {
+    pub fn date(&self, problem: &mut ProblemDetails) {
         // The last heartbeat of a lost store dates the problem, even if the Region lacked a replica before.
-        if self.trouble == problem.trouble && !matches!(problem.cause, Some(RegionCause::Store(..))) {
+        if self.worst == problem.worst && !matches!(problem.cause, Some(RegionCause::Store(..))) {
             problem.since = self.since;
         }
         if let (Some(thin), Some(known)) = (&mut problem.thin_since, self.thin_since) {
@@ -88,7 +88,7 @@ impl UnhealthyRegions {
     }
 
     /// Adds a Region at the end.
-    pub fn push(&mut self, region: RegionId, at: usize, kib: u32, problem: RegionProblem) {
+    pub fn push(&mut self, region: RegionId, at: usize, kib: u32, problem: ProblemDetails) {
         let at = u8::try_from(at).expect("a page has at most 128 entries");
         let alike = self.enter(problem, kib);
         self.regions.push(UnhealthyRegion { region, kib, at, alike });
@@ -100,7 +100,7 @@ impl UnhealthyRegions {
     }
 
     /// In key order.
-    pub fn regions(&self) -> impl Iterator<Item = (&UnhealthyRegion, &RegionProblem)> + '_ {
+    pub fn regions(&self) -> impl Iterator<Item = (&UnhealthyRegion, &ProblemDetails)> + '_ {
         self.regions.iter().map(|region| (region, &self.alike[usize::from(region.alike)].problem))
     }
 
@@ -109,7 +109,7 @@ impl UnhealthyRegions {
     }
 
     /// The problem of the Region at this index of the page.
-    pub fn at(&self, at: usize) -> Option<(&UnhealthyRegion, &RegionProblem)> {
+    pub fn at(&self, at: usize) -> Option<(&UnhealthyRegion, &ProblemDetails)> {
         let found = self.regions.binary_search_by_key(&at, |region| usize::from(region.at)).ok()?;
         self.regions().nth(found)
     }
@@ -152,14 +152,14 @@ impl UnhealthyRegions {
         let problem = &self.alike[usize::from(region.alike)].problem;
         KnownProblem {
             region: region.region,
-            trouble: problem.trouble,
+            worst: problem.worst,
             since: problem.since,
             thin_since: problem.thin_since,
         }
     }
 
     /// Adds a Region to the group with this problem. Returns the index of the group.
-    fn enter(&mut self, problem: RegionProblem, kib: u32) -> u8 {
+    fn enter(&mut self, problem: ProblemDetails, kib: u32) -> u8 {
         // Search from the end, because neighbours mostly have the same problem.
         let known = self.alike.iter().rposition(|alike| alike.problem == problem);
         let place = known.unwrap_or_else(|| {
@@ -172,11 +172,11 @@ impl UnhealthyRegions {
     }
 }
 
-impl RegionProblem {
+impl ProblemDetails {
     /// A problem that is seen for the first time.
-    pub fn new(classified: &Classified, now: Time) -> RegionProblem {
-        RegionProblem {
-            trouble: classified.trouble,
+    pub fn new(classified: &Classified, now: Time) -> ProblemDetails {
+        ProblemDetails {
+            worst: classified.worst,
             kinds: classified.kinds,
             cause: classified.cause,
             also: classified.also,

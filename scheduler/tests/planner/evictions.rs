@@ -4,8 +4,8 @@
 use crate::simulated::SimCluster;
 use scheduler::{
     Cause, Config, Effect, Input, KeyRange, OperatorChange, OperatorKind, OperatorRequest, Peer, PeerId,
-    PeerRole, Rate, Refusal, RefusalKind, RegionId, SchedulerName, SchedulerSettings, SlowTrend, StoreEvent,
-    StoreId, StoreLabel, StoreLimit, TroubleKinds,
+    PeerRole, ProblemKinds, Rate, Refusal, RefusalKind, RegionId, SchedulerName, SchedulerSettings,
+    SlowTrend, StoreEvent, StoreId, StoreLabel, StoreLimit,
 };
 
 fn unlimited() -> Config {
@@ -398,7 +398,7 @@ fn learners_on_an_exclusive_store_are_left_alone_and_fill_no_voters_place() {
         assert_eq!(peers.len(), 4, "{peers:?}");
         let view = cluster.planner.reader().get_by_id(RegionId(id)).unwrap();
         let fit = cluster.planner.region_fit(cluster.now, &view);
-        assert!(!fit.kinds().has(TroubleKinds::UNPLACED), "{fit:?}");
+        assert!(!fit.kinds().has(ProblemKinds::UNPLACED), "{fit:?}");
     }
     // Its drain ends.
     cluster.set_state(9, scheduler::NodeState::Removing);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pd_limits::Budget;
 use proto::metapb::NodeState;
-use scheduler::{PeerRole, Placement, RangeFilter, RegionRef, StoreId, TroubleKinds};
+use scheduler::{PeerRole, Placement, ProblemKinds, RangeFilter, RegionRef, StoreId};
 
 use crate::{CallError, Cluster, RegionFilter, RegionScan};
 
@@ -21,7 +21,7 @@ pub enum RegionKind {
     ExtraPeer,
     /// A replica lags behind.
     PendingPeer,
-    /// The Region's leader reports that a replica is down. As in tikv/pd, only the report counts. `TroubleKinds::DOWN`
+    /// The Region's leader reports that a replica is down. As in tikv/pd, only the report counts. `ProblemKinds::DOWN`
     /// also covers replicas on silent stores.
     DownPeer,
     LearnerPeer,
@@ -60,9 +60,9 @@ pub async fn count_kinds(
     let sizes = SizeLimits::of(cluster);
     let mut pass = RegionScan::new(&[], &[]);
     pass.visit_remaining(cluster.regions().reported(), passes, |region| {
-        let trouble = region.kinds(placement);
+        let problems = region.kinds(placement);
         for (_, kind, count) in &mut counts {
-            *count += u64::from(kind.includes(region, sizes, || trouble));
+            *count += u64::from(kind.includes(region, sizes, || problems));
         }
         visit(region);
         true
@@ -106,15 +106,20 @@ impl RegionKind {
         Arc::new(move |region| self.includes(region, sizes, || region.kinds(&placement)))
     }
 
-    fn includes(self, region: &RegionRef<'_>, sizes: SizeLimits, trouble: impl Fn() -> TroubleKinds) -> bool {
+    fn includes(
+        self,
+        region: &RegionRef<'_>,
+        sizes: SizeLimits,
+        problems: impl Fn() -> ProblemKinds,
+    ) -> bool {
         let SizeLimits { split_mib, merge_mib, merge_keys } = sizes;
         match self {
-            Self::MissPeer => trouble().has(TroubleKinds::MISS_PEER),
-            Self::ExtraPeer => trouble().has(TroubleKinds::EXTRA_PEER),
-            Self::PendingPeer => trouble().has(TroubleKinds::PENDING),
+            Self::MissPeer => problems().has(ProblemKinds::MISS_PEER),
+            Self::ExtraPeer => problems().has(ProblemKinds::EXTRA_PEER),
+            Self::PendingPeer => problems().has(ProblemKinds::PENDING),
             Self::DownPeer => region.is_unhealthy() && !region.view().down.is_empty(),
             Self::LearnerPeer => region.peers().any(|peer| peer.role == PeerRole::Learner),
-            Self::OfflinePeer => trouble().has(TroubleKinds::OFFLINE),
+            Self::OfflinePeer => problems().has(ProblemKinds::OFFLINE),
             Self::Empty => region.size_mib() <= EMPTY_MIB,
             Self::Oversized => region.size_mib() >= split_mib || region.keys() >= split_mib * KEYS_PER_MIB,
             Self::Undersized => region.size_mib() <= merge_mib && region.keys() <= merge_keys,

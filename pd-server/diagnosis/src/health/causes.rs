@@ -3,7 +3,7 @@
 use api::Code;
 use input::number_text::{count, duration};
 use scheduler::{
-    Finding, FindingKind, Outage, RECORD_MS_MAX, Refusal, RegionCause, RegionTrouble, StoreTrouble,
+    Finding, FindingKind, Outage, RECORD_MS_MAX, Refusal, RegionCause, RegionProblem, StoreProblem,
 };
 
 use super::headlines::capitalized;
@@ -15,8 +15,8 @@ pub fn headline(finding: &Finding, part: &ClusterPart) -> Option<String> {
         return Some(text);
     }
     let template = match (finding.cause, finding.kind) {
-        (Some(RegionCause::Store(_, StoreTrouble::Unregistered)), _) => "{} is unknown to PD",
-        (Some(RegionCause::Store(_, StoreTrouble::Gone)), _) => "Regions still have replicas on removed {}",
+        (Some(RegionCause::Store(_, StoreProblem::Unregistered)), _) => "{} is unknown to PD",
+        (Some(RegionCause::Store(_, StoreProblem::Gone)), _) => "Regions still have replicas on removed {}",
         (Some(RegionCause::Store(..)), _) => Code::StoreDown.headline(),
         (Some(RegionCause::AllStores(_)), _) => "All stores are down",
         (Some(RegionCause::PeerDown(_)), _) => Code::PeerDown.headline(),
@@ -53,7 +53,7 @@ pub fn lacks_stores(finding: &Finding) -> bool {
 
 /// True if stores are the cause that have been silent for long enough to be replaced.
 fn is_lost(finding: &Finding) -> bool {
-    matches!(finding.cause, Some(RegionCause::Store(_, StoreTrouble::Down) | RegionCause::AllStores(_)))
+    matches!(finding.cause, Some(RegionCause::Store(_, StoreProblem::Down) | RegionCause::AllStores(_)))
 }
 
 fn of_shortage(finding: &Finding) -> String {
@@ -82,16 +82,16 @@ pub fn outlook(finding: &Finding, part: &ClusterPart) -> Option<String> {
             || it.cause == Some(RegionCause::Halted)
     };
     let text = match (finding.kind, finding.cause) {
-        (FindingKind::Region(RegionTrouble::NoQuorum), _) => {
+        (FindingKind::Region(RegionProblem::NoQuorum), _) => {
             "PD cannot repair a region without a quorum, so it waits for the stores to return"
         }
         (FindingKind::DrainBlocked | FindingKind::RepairBlocked, _) => "PD keeps trying, but needs your help",
-        (FindingKind::Region(_), Some(RegionCause::Store(_, trouble))) => {
+        (FindingKind::Region(_), Some(RegionCause::Store(_, problem))) => {
             if part.health.findings.iter().any(stops_repairs) {
                 "PD replaces no replica until repairs are resumed"
             } else if part.lacks_stores {
                 "PD has too few stores left to replace the replicas; restart or add one, and stop no other"
-            } else if trouble == StoreTrouble::Disconnected {
+            } else if problem == StoreProblem::Disconnected {
                 // A new leader gives every store time to report.
                 let grace = part.health.began.after_ms(RECORD_MS_MAX.min(part.max_store_down_ms));
                 let due = finding.since?.after_ms(part.max_store_down_ms).max(grace);
@@ -139,23 +139,23 @@ mod tests {
         health(findings).entries().iter().map(|entry| entry[0].headline.clone()).collect()
     }
 
-    fn lost(trouble: RegionTrouble, store: u64, how: StoreTrouble) -> Finding {
+    fn lost(problem: RegionProblem, store: u64, how: StoreProblem) -> Finding {
         let cause = Some(RegionCause::Store(StoreId(store), how));
-        Finding { cause, count: 7, since: Some(Time(30_000)), ..Finding::of(FindingKind::Region(trouble)) }
+        Finding { cause, count: 7, since: Some(Time(30_000)), ..Finding::of(FindingKind::Region(problem)) }
     }
 
     #[test]
     fn a_lost_zone_has_a_short_headline_and_a_countdown() {
         let location = vec![StoreLabel { key: "zone".into(), value: "z2".into() }];
-        let trouble = StoreTrouble::Disconnected;
+        let problem = StoreProblem::Disconnected;
         let outage = |of| Finding {
             outage: Some(Outage {
                 location: location.clone(),
                 stores: vec![StoreId(1), StoreId(2)],
                 of,
-                trouble,
+                problem,
             }),
-            ..lost(RegionTrouble::Short, 1, trouble)
+            ..lost(RegionProblem::Short, 1, problem)
         };
         let check = health(vec![outage(2)]).checks.remove(0);
         assert_eq!(check.headline, "Zone z2 is down");
@@ -170,7 +170,7 @@ mod tests {
         let reason =
             Refusal::NoTarget { region: RegionId(7), stores: 3, up: 2, because: Vec::new(), needs: None };
         let blocked = Finding { reason: Some(reason), ..Finding::of(FindingKind::RepairBlocked) };
-        let health = health_of(vec![lost(RegionTrouble::Short, 1, StoreTrouble::Down), blocked], true);
+        let health = health_of(vec![lost(RegionProblem::Short, 1, StoreProblem::Down), blocked], true);
         let entries = health.entries();
         assert_eq!((entries.len(), entries[0][1].title()), (1, "Store 1 is down"));
         assert!(entries[0][0].outlook.as_ref().unwrap().starts_with("PD has too few stores"));
@@ -178,8 +178,8 @@ mod tests {
 
     #[test]
     fn many_unknown_stores_are_one_entry_that_counts_the_unavailable_regions() {
-        let troubles = [RegionTrouble::NoQuorum, RegionTrouble::Short];
-        let findings = (1..=150).flat_map(|id| troubles.map(|it| lost(it, id, StoreTrouble::Unregistered)));
+        let problems = [RegionProblem::NoQuorum, RegionProblem::Short];
+        let findings = (1..=150).flat_map(|id| problems.map(|it| lost(it, id, StoreProblem::Unregistered)));
         assert_eq!(
             headlines(findings.collect()),
             ["150 stores are unknown to PD, and 1,050 regions are unavailable"]

@@ -3,7 +3,7 @@
 
 use api::{Check, CheckCause, Code, Subject};
 use scheduler::{
-    Finding, FindingKind, FindingSubject, Outage, RECORD_MS_MAX, RegionCause, RegionTrouble, StoreTrouble,
+    Finding, FindingKind, FindingSubject, Outage, RECORD_MS_MAX, RegionCause, RegionProblem, StoreProblem,
 };
 
 use super::causes;
@@ -77,7 +77,7 @@ fn cause(finding: &Finding) -> Option<CheckCause> {
     let cause = finding.cause?;
     let store = cause.store().filter(|_| finding.outage.is_none()).map(|store| Subject::Store(store.0));
     let (code, subject) = match cause {
-        RegionCause::Store(_, StoreTrouble::Disconnected) | RegionCause::AllStores(_) => {
+        RegionCause::Store(_, StoreProblem::Disconnected) | RegionCause::AllStores(_) => {
             (Code::StoreDisconnected, store)
         }
         RegionCause::Store(..) => (Code::StoreDown, store),
@@ -110,8 +110,8 @@ fn next_commands(finding: &Finding, own: Vec<String>) -> Vec<String> {
         let mut commands = vec![format!("pd-ctl why store {selector}")];
         commands.extend(finding.also.first().copied().map(why_store));
         // Otherwise PD would soon copy a whole zone that may only be restarting.
-        let may_wait = finding.kind == FindingKind::Region(RegionTrouble::Short)
-            && outage.trouble == StoreTrouble::Disconnected;
+        let may_wait = finding.kind == FindingKind::Region(RegionProblem::Short)
+            && outage.problem == StoreProblem::Disconnected;
         commands.extend(
             (may_wait && outage.stores.len() == outage.of)
                 .then(|| format!("pd-ctl hold {selector} --for 2h")),
@@ -121,7 +121,7 @@ fn next_commands(finding: &Finding, own: Vec<String>) -> Vec<String> {
     let mut commands = Vec::new();
     commands.extend(match finding.cause {
         // `why` cannot explain a store that PD does not know.
-        Some(RegionCause::Store(_, StoreTrouble::Unregistered)) => Some("pd-ctl store".to_owned()),
+        Some(RegionCause::Store(_, StoreProblem::Unregistered)) => Some("pd-ctl store".to_owned()),
         cause => cause.and_then(RegionCause::store).map(why_store),
     });
     commands.extend(finding.also.first().copied().map(why_store));
@@ -183,10 +183,10 @@ mod tests {
     #[test]
     fn four_thousand_regions_short_because_of_one_store_are_one_line() {
         let lost = Finding {
-            cause: Some(RegionCause::Store(StoreId(4), StoreTrouble::Down)),
+            cause: Some(RegionCause::Store(StoreId(4), StoreProblem::Down)),
             count: 4_000,
             bytes: Some(4_000 << 20),
-            ..finding(FindingKind::Region(RegionTrouble::Short))
+            ..finding(FindingKind::Region(RegionProblem::Short))
         };
         let check = checked(lost);
         assert_eq!(check.summary, "4,000 regions have too few healthy replicas because store 4 is down");
@@ -200,8 +200,8 @@ mod tests {
     #[test]
     fn a_store_that_pd_does_not_know_has_to_register() {
         let lost = Finding {
-            cause: Some(RegionCause::Store(StoreId(4), StoreTrouble::Unregistered)),
-            ..finding(FindingKind::Region(RegionTrouble::Short))
+            cause: Some(RegionCause::Store(StoreId(4), StoreProblem::Unregistered)),
+            ..finding(FindingKind::Region(RegionProblem::Short))
         };
         let check = checked(lost);
         let reported = "1 region has too few healthy replicas because store 4 is unknown to PD (restart its process, \
@@ -213,10 +213,10 @@ mod tests {
     #[test]
     fn a_lost_majority_names_each_store_that_would_help() {
         let lost = Finding {
-            cause: Some(RegionCause::Store(StoreId(4), StoreTrouble::Disconnected)),
+            cause: Some(RegionCause::Store(StoreId(4), StoreProblem::Disconnected)),
             also: vec![StoreId(5)],
             count: 7,
-            ..finding(FindingKind::Region(RegionTrouble::NoQuorum))
+            ..finding(FindingKind::Region(RegionProblem::NoQuorum))
         };
         let check = checked(lost);
         let reported =
@@ -230,7 +230,7 @@ mod tests {
         let lost = Finding {
             cause: Some(RegionCause::AllStores(4)),
             count: 72,
-            ..finding(FindingKind::Region(RegionTrouble::NoQuorum))
+            ..finding(FindingKind::Region(RegionProblem::NoQuorum))
         };
         let check = checked(lost);
         let reported = "72 regions have lost quorum because none of the 4 stores is connected";
@@ -250,7 +250,7 @@ mod tests {
         let blamed = |rule: &str| {
             Some(CheckCause { code: Code::RuleUnsatisfiable, subject: Some(Subject::Rule(rule.to_owned())) })
         };
-        let (regions, cause) = (FindingKind::Region(RegionTrouble::Short), Some(RegionCause::TooFewStores));
+        let (regions, cause) = (FindingKind::Region(RegionProblem::Short), Some(RegionCause::TooFewStores));
         let check = short(("table", "ssd"), cause, regions);
         assert_eq!(check.cause, blamed("table/ssd"));
         assert!(

@@ -100,7 +100,7 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
 
 #[cfg(test)]
 mod tests {
-    use scheduler::{ClusterHealth, Finding, FindingKind, RegionCause, RegionTrouble, StoreId, StoreTrouble};
+    use scheduler::{ClusterHealth, Finding, FindingKind, RegionCause, RegionProblem, StoreId, StoreProblem};
 
     use super::super::constructors::bare;
     use super::super::parts::{ClusterPart, MemberPart};
@@ -128,8 +128,8 @@ mod tests {
             ..Hold::default()
         };
         let lost = |store| Finding {
-            cause: Some(RegionCause::Store(StoreId(store), StoreTrouble::Disconnected)),
-            ..Finding::of(FindingKind::Region(RegionTrouble::Short))
+            cause: Some(RegionCause::Store(StoreId(store), StoreProblem::Disconnected)),
+            ..Finding::of(FindingKind::Region(RegionProblem::Short))
         };
         let part = ClusterPart {
             health: ClusterHealth { findings: vec![lost(1), lost(4)], ..ClusterHealth::default() },

@@ -3,7 +3,7 @@ use input::number_text::{bytes, count, duration};
 use scheduler::{
     Drain, LimitState, LoadVerdict, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole, PeerState,
     Planner, REGION_SILENT_MS, Refusal, RegionExplanation, RegionFit, RegionId, RegionView, StoreExplanation,
-    StoreHealth, StoreId, StoreStatus, StoreTrouble, SurveyStore, Time, Unconfirmed, Voters, leaderless_ms,
+    StoreHealth, StoreId, StoreProblem, StoreStatus, SurveyStore, Time, Unconfirmed, Voters, leaderless_ms,
 };
 
 use super::failed_tombstones::FailedTombstone;
@@ -193,7 +193,7 @@ fn without_leader(view: &RegionView, silent_ms: u64) -> String {
 /// The summary for a Region without a majority. Only stores that come back can help.
 fn without_majority(id: RegionId, fit: &RegionFit, lost: &Voters) -> String {
     let may_come_back = |p: &&PeerFit| {
-        let silent = [StoreTrouble::Disconnected, StoreTrouble::Down, StoreTrouble::Unregistered]
+        let silent = [StoreProblem::Disconnected, StoreProblem::Down, StoreProblem::Unregistered]
             .map(PeerState::StoreLost);
         p.peer.role != PeerRole::Learner && silent.contains(&p.health.state())
     };
@@ -303,34 +303,34 @@ pub fn store(
     let id = summary.store;
     let mut lines = Vec::new();
     let silent_ms = now.ms_since(surveyed.status.silent_since);
-    let trouble = surveyed.status.health.trouble();
-    if let Some(trouble) = trouble {
-        let rule = match trouble {
-            StoreTrouble::Disconnected if surveyed.status.is_held => {
+    let problem = surveyed.status.health.problem();
+    if let Some(problem) = problem {
+        let rule = match problem {
+            StoreProblem::Disconnected if surveyed.status.is_held => {
                 "; its replicas are kept until its hold ends".to_owned()
             }
-            StoreTrouble::Disconnected if !surveyed.status.is_offline => {
+            StoreProblem::Disconnected if !surveyed.status.is_offline => {
                 let after = duration(max_store_down_ms);
                 format!("; regions that still have a quorum get a new replica elsewhere after {after}")
             }
-            StoreTrouble::Disconnected | StoreTrouble::Down => {
+            StoreProblem::Disconnected | StoreProblem::Down => {
                 "; regions that still have a quorum get a new replica elsewhere".to_owned()
             }
-            StoreTrouble::Gone | StoreTrouble::Unregistered => String::new(),
+            StoreProblem::Gone | StoreProblem::Unregistered => String::new(),
         };
         lines.push(Reason {
-            text: match trouble {
+            text: match problem {
                 // A removed store is not silent, so it has its own text. PD knows each store that it explains.
-                StoreTrouble::Gone | StoreTrouble::Unregistered => format!("store {id} was removed"),
-                StoreTrouble::Disconnected => {
+                StoreProblem::Gone | StoreProblem::Unregistered => format!("store {id} was removed"),
+                StoreProblem::Disconnected => {
                     format!("store {id} has sent no heartbeat for {}{rule}", silence(&surveyed.status, now))
                 }
-                StoreTrouble::Down => {
+                StoreProblem::Down => {
                     format!("store {id} is down: no heartbeat for {}{rule}", silence(&surveyed.status, now))
                 }
             },
-            number: Some(silent_ms).filter(|_| trouble != StoreTrouble::Gone),
-            limit: Some(max_store_down_ms).filter(|_| trouble != StoreTrouble::Gone),
+            number: Some(silent_ms).filter(|_| problem != StoreProblem::Gone),
+            limit: Some(max_store_down_ms).filter(|_| problem != StoreProblem::Gone),
             subject: Some(Subject::Store(id.0)),
             ..Reason::default()
         });
@@ -354,10 +354,10 @@ pub fn store(
         let is_reported = lines.iter().any(|reported: &Reason| {
             reported.text == line.text || reported.kind == line.kind && line.kind.as_deref() == Some("Halted")
         });
-        let is_trouble = trouble.is_some()
+        let is_problem = problem.is_some()
             && matches!(refusal, Refusal::StoreSilent { .. } | Refusal::StoreLeaves(_))
             || drain.is_some() && matches!(refusal, Refusal::StoreLeaves(_));
-        if !is_reported && !is_trouble {
+        if !is_reported && !is_problem {
             lines.push(line);
         }
     }
@@ -374,7 +374,7 @@ pub fn store(
     // A store that a label reserves for placement rules is in order.
     let is_meant = |refusal: &Refusal| matches!(refusal, Refusal::Exclusive { .. } | Refusal::SpecialUse(_));
     let healthy =
-        trouble.is_none() && !stuck && explanation.refuses_peers.iter().all(is_meant) && caused.is_empty();
+        problem.is_none() && !stuck && explanation.refuses_peers.iter().all(is_meant) && caused.is_empty();
     let own = format!("pd-ctl why store {id}");
     let mut next: Vec<String> =
         caused.iter().flat_map(|check| &check.next).filter(|command| **command != own).cloned().collect();
@@ -482,8 +482,8 @@ fn store_summary(
         let left = count(drain.left, "replica");
         return format!("the drain of store {id} {stuck}: {left} ({}) left", bytes(drain.left_bytes));
     }
-    if let Some(trouble) = surveyed.status.health.trouble() {
-        return format!("store {id} {} and holds {holds}", trouble.words());
+    if let Some(problem) = surveyed.status.health.problem() {
+        return format!("store {id} {} and holds {holds}", problem.words());
     }
     match (explanation.refuses_peers.first(), explanation.target_size_bytes) {
         (Some(refusal), _) => format!("store {id} holds {holds} and cannot accept more: {refusal}"),

@@ -11,7 +11,7 @@ use pd_front::Need::{Nothing, Read};
 use pd_front::Responder::{Leader, Local};
 use pd_kv::{keys, wall_clock};
 use pd_records::config::{ReplicatedConfig, format_duration};
-use scheduler::{DrState, TroubleKinds};
+use scheduler::{DrState, ProblemKinds};
 use serde::Serialize;
 
 use crate::HttpResult;
@@ -151,7 +151,7 @@ async fn is_replicated(cluster: &Cluster) -> Result<bool, CallError> {
     }
     let Some(first) = routes.get(&[]) else { return Ok(false) };
     let kinds = cluster.plan(move |planner, now| planner.region_fit(now, &first).kinds()).await?;
-    Ok(!kinds.has(TroubleKinds::MISSING) && !kinds.has(TroubleKinds::PENDING))
+    Ok(!kinds.has(ProblemKinds::MISSING) && !kinds.has(ProblemKinds::PENDING))
 }
 
 #[derive(Serialize)]

@@ -12,7 +12,7 @@ pub fn row(record: &StoreRecord, planned: &PlannerView) -> Option<StoreRow> {
     // Before a store's first heartbeat to this leader, only some of its Regions may be known, so no numbers are shown.
     // If the store is disconnected or down, nobody waits for it, and the known numbers are shown.
     let surveyed = &known.surveyed;
-    let is_known = surveyed.has_reported || surveyed.status.health.trouble().is_some();
+    let is_known = surveyed.has_reported || surveyed.status.health.problem().is_some();
     let summary = Some(&known.summary).filter(|_| is_known);
     Some(StoreRow {
         id: meta.id,
@@ -42,7 +42,7 @@ pub fn row(record: &StoreRecord, planned: &PlannerView) -> Option<StoreRow> {
             .filter(|s| *s > 0)
             .map(|s| s.saturating_mul(1_000)),
         last_heartbeat_ms: heartbeat_ms(meta),
-        load: planned.loads.get(&meta.id).copied().filter(|_| surveyed.status.health.trouble().is_none()),
+        load: planned.loads.get(&meta.id).copied().filter(|_| surveyed.status.health.problem().is_none()),
     })
 }
 

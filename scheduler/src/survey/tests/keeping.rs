@@ -59,14 +59,14 @@ fn since(scene: &mut Scene, kind: FindingKind) -> Option<Time> {
 }
 
 #[test]
-fn a_region_in_trouble_keeps_its_time_when_its_page_is_cut_or_merged() {
+fn a_region_with_a_problem_keeps_its_time_when_its_page_is_cut_or_merged() {
     let mut scene = Scene::new(3, 100);
     scene.health();
     let peer = scene.reports[90].meta.peers[1].id;
     scene.reports[90].down = vec![DownPeer { peer, seconds: 40 }];
     scene.pass(10);
     scene.beat_regions();
-    let kind = FindingKind::Region(RegionTrouble::Short);
+    let kind = FindingKind::Region(RegionProblem::Short);
     let began = since(&mut scene, kind);
     assert_eq!(began, Some(scene.now));
     let pages = |scene: &Scene| scene.survey.pages.len();
@@ -119,7 +119,7 @@ fn a_cluster_that_lost_everything_is_kept_in_a_few_bytes_a_region() {
     scene.stores.clear();
     scene.pass(30);
     assert_eq!(scene.health().findings[0].count, 5000);
-    let bytes: usize = scene.survey.pages.iter().map(|page| page.trouble.heap_bytes()).sum();
+    let bytes: usize = scene.survey.pages.iter().map(|page| page.problems.heap_bytes()).sum();
     assert!(bytes < 5000 * 20, "{bytes} bytes");
 }
 
@@ -190,7 +190,7 @@ proptest! {
             let strip = |f: Finding| (f.kind, f.cause, f.count, f.bytes, f.subjects);
             // These are found only after some time, which the new survey has not had.
             let stays = |f: &Finding| {
-                let late = [RegionTrouble::Pending, RegionTrouble::Leftover].map(FindingKind::Region);
+                let late = [RegionProblem::Pending, RegionProblem::Leftover].map(FindingKind::Region);
                 late.contains(&f.kind) || matches!(f.kind, FindingKind::RegionSilent | FindingKind::Holes)
             };
             health.findings.into_iter().filter(|f| !stays(f)).map(strip).collect::<Vec<_>>()

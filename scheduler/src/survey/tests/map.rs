@@ -27,7 +27,7 @@ fn the_map_tiles_the_range_and_counts_all() {
 }
 
 #[test]
-fn each_region_in_trouble_stands_in_a_column_of_its_own() {
+fn each_region_with_a_problem_stands_in_a_column_of_its_own() {
     let mut scene = Scene::new(3, 5000);
     scene.health();
     for n in [17, 2500, 2501, 4999] {
@@ -46,7 +46,7 @@ fn each_region_in_trouble_stands_in_a_column_of_its_own() {
 }
 
 #[test]
-fn trouble_everywhere_keeps_the_bound_and_loses_nothing() {
+fn problems_everywhere_keep_the_bound_and_lose_nothing() {
     let mut scene = Scene::new(3, 5000);
     scene.health();
     scene.stores.retain(|s| *s != 1);

@@ -43,9 +43,9 @@ fn reported(scene: &mut Scene) -> Vec<(FindingKind, Option<RegionCause>, u64)> {
     scene.health().findings.into_iter().map(|f| (f.kind, f.cause, f.count)).collect()
 }
 
-fn short(store: u64, trouble: StoreTrouble, count: u64) -> (FindingKind, Option<RegionCause>, u64) {
-    let cause = RegionCause::Store(StoreId(store), trouble);
-    (FindingKind::Region(RegionTrouble::Short), Some(cause), count)
+fn short(store: u64, problem: StoreProblem, count: u64) -> (FindingKind, Option<RegionCause>, u64) {
+    let cause = RegionCause::Store(StoreId(store), problem);
+    (FindingKind::Region(RegionProblem::Short), Some(cause), count)
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_dead_store_is_the_same_one_cause_before_and_after() {
     scene.health();
     scene.stores.retain(|s| *s != 2);
     scene.pass(90);
-    assert_eq!(reported(&mut scene), [short(2, StoreTrouble::Disconnected, 60)]);
+    assert_eq!(reported(&mut scene), [short(2, StoreProblem::Disconnected, 60)]);
     miss(&mut scene.reports, 2, 80);
 
     let mut fresh = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
@@ -62,13 +62,13 @@ fn a_dead_store_is_the_same_one_cause_before_and_after() {
     // First half of the Regions report, then all. From the start, the cause is the dead store and not an unreachable
     // peer.
     fresh.planner.handle_region_heartbeats(fresh.now, &scene.reports[..30]);
-    assert_eq!(reported(&mut fresh), [short(2, StoreTrouble::Disconnected, 30)]);
+    assert_eq!(reported(&mut fresh), [short(2, StoreProblem::Disconnected, 30)]);
     for _ in 0..9 {
         fresh.pass(10);
         fresh.beat_regions();
         let health = fresh.health();
         assert_eq!(health.findings[0].since, Some(ERA), "its last heartbeat, not the begin of the term");
-        assert_eq!(reported(&mut fresh), [short(2, StoreTrouble::Disconnected, 60)]);
+        assert_eq!(reported(&mut fresh), [short(2, StoreProblem::Disconnected, 60)]);
     }
     let health = fresh.health();
     assert!(!health.learning, "the dead one is not waited for for ever");
@@ -97,13 +97,13 @@ fn a_store_that_is_down_stays_down() {
     scene.health();
     scene.stores.retain(|s| *s != 2);
     scene.pass(31 * 60);
-    assert_eq!(reported(&mut scene)[0], short(2, StoreTrouble::Down, 5));
+    assert_eq!(reported(&mut scene)[0], short(2, StoreProblem::Down, 5));
     miss(&mut scene.reports, 2, 1_800);
     let mut fresh = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
     for _ in 0..7 {
         fresh.beat_stores();
         fresh.beat_regions();
-        assert_eq!(reported(&mut fresh), [short(2, StoreTrouble::Down, 5)]);
+        assert_eq!(reported(&mut fresh), [short(2, StoreProblem::Down, 5)]);
         fresh.pass(10);
     }
     // Its replicas are replaced as soon as the store has had time to send a heartbeat, not after another 30 min.
@@ -120,10 +120,10 @@ fn a_missed_peer_on_a_store_with_heartbeats_is_reported_as_such() {
     let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA)]);
     miss(&mut fresh.reports[..1], 2, 80);
     fresh.beat_regions();
-    assert_eq!(reported(&mut fresh), [short(2, StoreTrouble::Disconnected, 1)], "the store is silent, too");
+    assert_eq!(reported(&mut fresh), [short(2, StoreProblem::Disconnected, 1)], "the store is silent, too");
     fresh.beat_stores();
     let peer = RegionCause::PeerDown(StoreId(2));
-    assert_eq!(reported(&mut fresh), [(FindingKind::Region(RegionTrouble::Short), Some(peer), 1)]);
+    assert_eq!(reported(&mut fresh), [(FindingKind::Region(RegionProblem::Short), Some(peer), 1)]);
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn is_one_line(mut scene: Scene) {
     fresh.beat_regions();
     let health = fresh.health();
     let lost = &health.findings[0];
-    assert_eq!((lost.kind, lost.count), (FindingKind::Region(RegionTrouble::NoQuorum), 40));
+    assert_eq!((lost.kind, lost.count), (FindingKind::Region(RegionProblem::NoQuorum), 40));
     assert_eq!(lost.cause.and_then(RegionCause::store), Some(StoreId(3)));
     assert_eq!(lost.also, [StoreId(1)], "{health:#?}");
     assert_eq!(health.findings.len(), 1, "{health:#?}");
@@ -277,10 +277,10 @@ fn a_group_that_begins_has_lost_nothing() {
         scene.beat_regions();
         reported(&mut scene)
     };
-    let is = |trouble, cause| [(FindingKind::Region(trouble), cause, 1)];
-    assert_eq!(reported_of(first(1, &[1])), is(RegionTrouble::Short, Some(RegionCause::FirstReplicas)));
-    assert_eq!(reported_of(first(2, &[1])), is(RegionTrouble::Short, Some(RegionCause::FirstReplicas)));
-    assert_eq!(reported_of(first(4, &[1])), is(RegionTrouble::LastReplica, None), "it had more once");
+    let is = |problem, cause| [(FindingKind::Region(problem), cause, 1)];
+    assert_eq!(reported_of(first(1, &[1])), is(RegionProblem::Short, Some(RegionCause::FirstReplicas)));
+    assert_eq!(reported_of(first(2, &[1])), is(RegionProblem::Short, Some(RegionCause::FirstReplicas)));
+    assert_eq!(reported_of(first(4, &[1])), is(RegionProblem::LastReplica, None), "it had more once");
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn a_store_on_record_that_does_not_speak_is_reported_after_two_heartbeats() {
     fresh.pass(10);
     assert_eq!(reported(&mut fresh), [], "it has its time");
     fresh.pass(10);
-    let silent = |count| [(FindingKind::StoreSilent(StoreTrouble::Disconnected), None, count)];
+    let silent = |count| [(FindingKind::StoreSilent(StoreProblem::Disconnected), None, count)];
     assert_eq!(reported(&mut fresh), silent(1), "not the fifth, which never spoke to any leader");
     fresh.pass(40);
     assert_eq!(reported(&mut fresh), silent(2));
@@ -317,5 +317,5 @@ fn a_second_store_lost_to_a_new_leader_is_a_lost_majority() {
     fresh.now = fresh.now.after_ms(16_000);
     let health = fresh.health();
     let lost = &health.findings[0];
-    assert_eq!((lost.kind, lost.count), (FindingKind::Region(RegionTrouble::NoQuorum), 20), "{health:#?}");
+    assert_eq!((lost.kind, lost.count), (FindingKind::Region(RegionProblem::NoQuorum), 20), "{health:#?}");
 }

@@ -14,7 +14,7 @@ fn two_silent_stores_of_three_end_the_quorum_by_the_last_of_them() {
     scene.stores.retain(|s| *s != 3);
     scene.pass(40);
     let found = scene.health().findings;
-    assert_eq!(found[0].kind, FindingKind::Region(RegionTrouble::NoQuorum));
+    assert_eq!(found[0].kind, FindingKind::Region(RegionProblem::NoQuorum));
     assert_eq!(found[0].cause.and_then(RegionCause::store), Some(StoreId(3)), "the last straw");
     assert_eq!(found[0].count, 5);
     // The other store is silent too. It would also help if that one came back.
@@ -32,7 +32,7 @@ fn one_replica_on_the_only_store_is_the_rule_s_fault() {
     scene.beat_regions();
     scene.beat_stores();
     let found = scene.health().findings;
-    assert_eq!(found[0].kind, FindingKind::Region(RegionTrouble::LastReplica));
+    assert_eq!(found[0].kind, FindingKind::Region(RegionProblem::LastReplica));
     assert_eq!(found[0].cause, Some(RegionCause::TooFewStores));
     scene.planner.tick(scene.now);
     assert_eq!(scene.only().cause, Some(RegionCause::TooFewStores), "reported once");
@@ -53,7 +53,7 @@ fn too_few_stores_are_the_cause_only_for_regions_of_their_rule() {
     scene.reports[4] = report(5, "k000004", "", (6, 5), &[1, 2]);
     scene.beat_regions();
     let mut found = scene.health().findings;
-    found.retain(|f| f.kind == FindingKind::Region(RegionTrouble::Short));
+    found.retain(|f| f.kind == FindingKind::Region(RegionProblem::Short));
     let reported: Vec<_> = found.iter().map(|f| (f.cause, &f.subjects[..])).collect();
     let region = |id| [FindingSubject::Region(RegionId(id))];
     assert_eq!(reported, [(None, &region(5)[..]), (Some(RegionCause::TooFewStores), &region(3)[..])]);
@@ -70,7 +70,7 @@ fn a_peer_that_its_leader_misses_is_reported_with_its_store() {
     scene.reports[2].down = vec![DownPeer { peer: peer.id, seconds: 40 }];
     scene.beat_regions();
     let found = scene.only();
-    assert_eq!(found.kind, FindingKind::Region(RegionTrouble::Short));
+    assert_eq!(found.kind, FindingKind::Region(RegionProblem::Short));
     assert_eq!(found.cause, Some(RegionCause::PeerDown(peer.store)));
     assert_eq!(found.subjects, [FindingSubject::Region(RegionId(3))]);
     // The reported duration grows, and the start time stays the same.
@@ -99,7 +99,7 @@ fn pending_and_leftover_peers_are_reported_when_they_stay() {
     };
     assert_eq!(kinds(&mut scene), []);
     scene.pass(11 * 60);
-    let stay = [FindingKind::Region(RegionTrouble::Pending), FindingKind::Region(RegionTrouble::Leftover)];
+    let stay = [FindingKind::Region(RegionProblem::Pending), FindingKind::Region(RegionProblem::Leftover)];
     assert_eq!(kinds(&mut scene), stay);
 }
 
@@ -114,7 +114,7 @@ fn followers_that_are_behind_for_a_moment_are_no_risk() {
     scene.pass(9 * 60);
     assert_eq!(scene.health().findings, Vec::new());
     scene.pass(60);
-    assert_eq!(scene.only().kind, FindingKind::Region(RegionTrouble::LastReplica), "they stay behind");
+    assert_eq!(scene.only().kind, FindingKind::Region(RegionProblem::LastReplica), "they stay behind");
     scene.reports[0].pending = Vec::new();
     scene.beat_regions();
     assert_eq!(scene.health().findings, Vec::new());
@@ -126,13 +126,13 @@ fn a_follower_behind_for_a_moment_beside_a_lost_one_is_no_risk() {
     scene.health();
     scene.stores.retain(|s| *s != 3);
     scene.pass(15 * 60);
-    assert_eq!(scene.only().kind, FindingKind::Region(RegionTrouble::Short));
+    assert_eq!(scene.only().kind, FindingKind::Region(RegionProblem::Short));
     scene.reports[0].pending = vec![scene.reports[0].meta.peers[1].id];
     scene.beat_regions();
     let found = scene.only();
     assert_eq!(
         (found.kind, found.count),
-        (FindingKind::Region(RegionTrouble::Short), 5),
+        (FindingKind::Region(RegionProblem::Short), 5),
         "not by its store's time"
     );
     scene.pass(10 * 60);
@@ -141,8 +141,8 @@ fn a_follower_behind_for_a_moment_beside_a_lost_one_is_no_risk() {
     assert_eq!(
         kinds,
         [
-            (FindingKind::Region(RegionTrouble::LastReplica), 1),
-            (FindingKind::Region(RegionTrouble::Short), 4)
+            (FindingKind::Region(RegionProblem::LastReplica), 1),
+            (FindingKind::Region(RegionProblem::Short), 4)
         ]
     );
 }

@@ -64,7 +64,7 @@ fn after_an_outage_leaders_have_time_to_report() {
     for _ in 0..20 {
         scene.pass(60);
         let kinds: Vec<FindingKind> = scene.health().findings.iter().map(|found| found.kind).collect();
-        assert_eq!(kinds, [FindingKind::Region(RegionTrouble::NoQuorum)], "it is plain why they are silent");
+        assert_eq!(kinds, [FindingKind::Region(RegionProblem::NoQuorum)], "it is plain why they are silent");
     }
     scene.stores = vec![1, 2, 3];
     // Each page has its turn within this minute.

@@ -94,8 +94,8 @@ fn a_repair_without_a_place_is_blocked_too() {
     scene.pass(31 * 60);
     scene.planner.tick(scene.now);
     let found = scene.health().findings;
-    assert_eq!(found[0].kind, FindingKind::Region(RegionTrouble::Short));
-    assert_eq!(found[0].cause, Some(RegionCause::Store(StoreId(3), StoreTrouble::Down)));
+    assert_eq!(found[0].kind, FindingKind::Region(RegionProblem::Short));
+    assert_eq!(found[0].cause, Some(RegionCause::Store(StoreId(3), StoreProblem::Down)));
     let repair = found.iter().find(|f| f.kind == FindingKind::RepairBlocked).unwrap();
     assert_eq!(repair.count, 5);
 }

@@ -12,8 +12,8 @@ fn a_silent_store_is_one_finding_with_its_count_and_time() {
     scene.stores.retain(|s| *s != 2);
     scene.pass(30);
     let found = scene.only();
-    assert_eq!(found.kind, FindingKind::Region(RegionTrouble::Short));
-    assert_eq!(found.cause, Some(RegionCause::Store(StoreId(2), StoreTrouble::Disconnected)));
+    assert_eq!(found.kind, FindingKind::Region(RegionProblem::Short));
+    assert_eq!(found.cause, Some(RegionCause::Store(StoreId(2), StoreProblem::Disconnected)));
     assert_eq!((found.count, found.bytes), (500, Some(500 * (10 << 20))));
     assert_eq!(found.since, Some(Time(0)), "its last heartbeat");
     assert_eq!(found.subjects.len(), 50);
@@ -91,7 +91,7 @@ fn a_small_disk_is_full_once_only_the_reserve_of_tikv_survives() {
 #[test]
 fn a_lost_store_does_not_inherit_the_start_of_an_earlier_problem() {
     let mut scene = Scene::with(4, 5, Config { max_replicas: 4, ..Config::default() });
-    assert_eq!(scene.only().kind, FindingKind::Region(RegionTrouble::Short));
+    assert_eq!(scene.only().kind, FindingKind::Region(RegionProblem::Short));
     scene.pass(100);
     scene.stores.retain(|s| *s != 2);
     scene.pass(30);
@@ -112,7 +112,7 @@ fn a_closed_stream_is_reported_once_a_heartbeat_is_missed() {
     assert_eq!(scene.health().findings, Vec::new(), "TiKV closes its stream whenever it reconnects");
     scene.now = scene.now.after_ms(6_000);
     let found = scene.only();
-    assert_eq!(found.cause, Some(RegionCause::Store(StoreId(3), StoreTrouble::Disconnected)));
+    assert_eq!(found.cause, Some(RegionCause::Store(StoreId(3), StoreProblem::Disconnected)));
 }
 
 #[test]
@@ -121,13 +121,13 @@ fn a_silent_store_without_regions_is_reported_by_itself() {
     scene.health();
     scene.stores.retain(|s| *s != 4);
     scene.pass(30);
-    assert_eq!(scene.only().kind, FindingKind::StoreSilent(StoreTrouble::Disconnected));
+    assert_eq!(scene.only().kind, FindingKind::StoreSilent(StoreProblem::Disconnected));
     scene.pass(30 * 60);
-    assert_eq!(scene.only().kind, FindingKind::StoreSilent(StoreTrouble::Down));
+    assert_eq!(scene.only().kind, FindingKind::StoreSilent(StoreProblem::Down));
 }
 
 #[test]
-fn many_stores_with_one_trouble_are_one_finding() {
+fn many_stores_with_one_problem_are_one_finding() {
     let mut scene = Scene::new(70, 5);
     scene.health();
     scene.stores.truncate(63);
@@ -145,7 +145,7 @@ fn many_stores_with_one_trouble_are_one_finding() {
     assert_eq!((full.describe().0, full.count, full.subjects.len()), ("STORE_LOW_SPACE", 60, 50));
     scene.pass(30);
     let silent = scene.only();
-    assert_eq!(silent.kind, FindingKind::StoreSilent(StoreTrouble::Disconnected));
+    assert_eq!(silent.kind, FindingKind::StoreSilent(StoreProblem::Disconnected));
     assert_eq!((silent.count, silent.since), (7, Some(Time(0))));
 }
 
@@ -266,7 +266,7 @@ fn when_all_stores_are_silent_that_is_the_one_cause() {
     scene.stores.clear();
     scene.pass(30);
     let found = scene.only();
-    assert_eq!(found.kind, FindingKind::Region(RegionTrouble::NoQuorum));
+    assert_eq!(found.kind, FindingKind::Region(RegionProblem::NoQuorum));
     assert_eq!((found.cause, found.count), (Some(RegionCause::AllStores(4)), 60));
     assert_eq!(found.also, [], "none is named");
 }

@@ -11,7 +11,7 @@ use pd_records::config::Unapplied;
 use pd_records::gc::{Blocker, GcBarrier};
 use scheduler::{
     CheckerName, DrState, Finding, FindingKind, FindingSubject, LimitKind, Rate, Refusal, RegionCause,
-    RegionId, RegionTrouble, RuleName, SchedulerName, Shortage, StoreId, StoreTrouble,
+    RegionId, RegionProblem, RuleName, SchedulerName, Shortage, StoreId, StoreProblem,
 };
 
 use super::tests::{leader, of_version, unprotected, whole};
@@ -152,7 +152,7 @@ fn statuses() -> [Health; 13] {
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
     let follower = MemberPart { leading: false, serves: false, ..leader() };
     let without_leader = MemberPart { leader: None, ..follower.clone() };
-    let is_silent = |it: &Finding| it.kind == FindingKind::StoreSilent(StoreTrouble::Disconnected);
+    let is_silent = |it: &Finding| it.kind == FindingKind::StoreSilent(StoreProblem::Disconnected);
     let silent = findings().into_iter().filter(is_silent).collect();
     let stopped =
         ClusterPart { health: ClusterHealth { findings: silent, ..ClusterHealth::default() }, ..whole() };
@@ -193,21 +193,21 @@ fn findings() -> Vec<Finding> {
     let range = FindingSubject::Range(bytes::Bytes::new(), bytes::Bytes::from_static(b"m"));
     let too_few = FindingKind::TooFewStores { in_service: 1, needed: 3 };
     let of_regions = [
-        (RegionTrouble::NoQuorum, Some(RegionCause::Store(StoreId(4), StoreTrouble::Disconnected))),
-        (RegionTrouble::NoQuorum, Some(RegionCause::AllStores(3))),
-        (RegionTrouble::LastReplica, Some(RegionCause::Store(StoreId(4), StoreTrouble::Down))),
-        (RegionTrouble::Short, Some(RegionCause::PeerDown(StoreId(4)))),
-        (RegionTrouble::Short, Some(RegionCause::TooFewStores)),
-        (RegionTrouble::Short, Some(RegionCause::FirstReplicas)),
-        (RegionTrouble::Short, Some(RegionCause::Halted)),
-        (RegionTrouble::Pending, None),
-        (RegionTrouble::Leftover, None),
+        (RegionProblem::NoQuorum, Some(RegionCause::Store(StoreId(4), StoreProblem::Disconnected))),
+        (RegionProblem::NoQuorum, Some(RegionCause::AllStores(3))),
+        (RegionProblem::LastReplica, Some(RegionCause::Store(StoreId(4), StoreProblem::Down))),
+        (RegionProblem::Short, Some(RegionCause::PeerDown(StoreId(4)))),
+        (RegionProblem::Short, Some(RegionCause::TooFewStores)),
+        (RegionProblem::Short, Some(RegionCause::FirstReplicas)),
+        (RegionProblem::Short, Some(RegionCause::Halted)),
+        (RegionProblem::Pending, None),
+        (RegionProblem::Leftover, None),
     ];
     let others = [
         (FindingKind::Holes, vec![range]),
         (FindingKind::RegionSilent, regions()),
-        (FindingKind::StoreSilent(StoreTrouble::Disconnected), stores()),
-        (FindingKind::StoreSilent(StoreTrouble::Down), stores()),
+        (FindingKind::StoreSilent(StoreProblem::Disconnected), stores()),
+        (FindingKind::StoreSilent(StoreProblem::Down), stores()),
         (FindingKind::DrainBlocked, stores()),
         (too_few, Vec::new()),
         (FindingKind::Halted, Vec::new()),

@@ -2,7 +2,7 @@
 
 use api::{Reason, Subject, WhyPeer};
 use input::number_text::duration;
-use scheduler::{PeerFit, PeerState, RegionFit, StoreTrouble, Time};
+use scheduler::{PeerFit, PeerState, RegionFit, StoreProblem, Time};
 
 use super::{place, silence};
 
@@ -11,8 +11,8 @@ const fn word(state: PeerState) -> &'static str {
         PeerState::Healthy => "healthy",
         PeerState::Offline => "offline",
         PeerState::Pending => "pending",
-        PeerState::StoreLost(StoreTrouble::Disconnected) => "disconnected",
-        PeerState::StoreLost(StoreTrouble::Down | StoreTrouble::Gone | StoreTrouble::Unregistered)
+        PeerState::StoreLost(StoreProblem::Disconnected) => "disconnected",
+        PeerState::StoreLost(StoreProblem::Down | StoreProblem::Gone | StoreProblem::Unregistered)
         | PeerState::Down => "down",
     }
 }
@@ -32,12 +32,12 @@ pub(super) fn line(of: &PeerFit, now: Time, replaced: &(String, Option<u64>)) ->
     let lost_s = lost_s(of, now);
     let text = match of.health.state() {
         PeerState::Healthy => return None,
-        PeerState::StoreLost(StoreTrouble::Gone) => format!("{on} counts as lost: its store was removed"),
-        PeerState::StoreLost(StoreTrouble::Unregistered) => format!(
+        PeerState::StoreLost(StoreProblem::Gone) => format!("{on} counts as lost: its store was removed"),
+        PeerState::StoreLost(StoreProblem::Unregistered) => format!(
             "{on} counts as lost: PD does not know its store; if the store is alive, restart its process, which then \
              registers it"
         ),
-        PeerState::StoreLost(StoreTrouble::Disconnected | StoreTrouble::Down) => format!(
+        PeerState::StoreLost(StoreProblem::Disconnected | StoreProblem::Down) => format!(
             "{on} counts as lost: its store has sent no heartbeat for {}; {replaced}",
             silence(&of.health.store, now)
         ),

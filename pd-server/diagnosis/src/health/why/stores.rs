@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::{Health, Reason, Subject, Why};
 use input::number_text::{bytes, count, duration, grouped};
-use scheduler::{NodeState, Planner, StoreId, StoreTrouble, SurveyStore, Time};
+use scheduler::{NodeState, Planner, StoreId, StoreProblem, SurveyStore, Time};
 
 use super::unique;
 
@@ -37,8 +37,8 @@ impl StoresFacts {
 
 /// `None` if the store has no problem.
 fn problem(store: &SurveyStore) -> Option<&'static str> {
-    Some(match store.status.health.trouble() {
-        Some(StoreTrouble::Disconnected) => "disconnected",
+    Some(match store.status.health.problem() {
+        Some(StoreProblem::Disconnected) => "disconnected",
         Some(_) => "down",
         None if store.status.health.is_awaited() => "not yet reported to this leader",
         None if store.node_state == NodeState::Removing => "being drained",
@@ -69,7 +69,7 @@ pub fn explain(selector: &str, facts: &StoresFacts, health: &Health) -> Why {
     lines.extend(checks().map(|check| check.summary.clone()));
     let waiting = stores
         .iter()
-        .filter(|it| it.status.health.trouble() == Some(StoreTrouble::Disconnected) && !it.status.is_held);
+        .filter(|it| it.status.health.problem() == Some(StoreProblem::Disconnected) && !it.status.is_held);
     lines.extend(waiting.map(|store| store.status.silent_since).min().map(|since| {
         format!(
             "PD starts to replace their replicas in {}",
@@ -87,7 +87,7 @@ pub fn explain(selector: &str, facts: &StoresFacts, health: &Health) -> Why {
     let troubled = || stores.iter().filter(|store| problem(store).is_some());
     let mut next: Vec<String> =
         troubled().take(NAMED_MAX).map(|store| format!("pd-ctl why store {}", store.store)).collect();
-    let is_silent = troubled().any(|store| store.status.health.trouble().is_some());
+    let is_silent = troubled().any(|store| store.status.health.problem().is_some());
     next.push(format!("pd-ctl {} {selector}", if is_silent { "plan lose" } else { "ok-to-stop" }));
     Why {
         as_of_ms: health.as_of_ms,

@@ -2,10 +2,12 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 
-/// Starts placement drivers and stores as real processes on loopback, runs a workload on them, and lets you break things.
+/// Starts placement drivers and stores as real processes on loopback, runs a workload on them, and lets you
+/// break things.
 ///
-/// Without --seconds it runs until you press q. With --seconds it stops by itself, reads all data back, asks the stores
-/// for their replicas, and prints a summary. The exit code is 0 only if every check of the summary passed.
+/// Without --seconds it runs until you press q. With --seconds it stops by itself, reads all data back, asks
+/// the stores for their replicas, and prints a summary. The exit code is 0 only if every check of the summary
+/// passed.
 #[derive(Debug, Clone, PartialEq, Eq, Parser)]
 #[command(name = "playground")]
 pub struct Arguments {
@@ -18,7 +20,8 @@ pub struct Arguments {
     /// Falsify the records on purpose, to show that the summary detects it
     #[arg(long, value_name = "HOW", requires = "seconds")]
     pub sabotage: Option<Sabotage>,
-    /// Run the real TiKV and TiDB from this directory, or those of a version that tiup has installed, such as v8.5.3
+    /// Run the real TiKV and TiDB from this directory, or those of a version that tiup has installed, such as
+    /// v8.5.3
     #[arg(long, value_name = "DIR", conflicts_with_all = ["chaos", "sabotage", "log_level"])]
     pub real: Option<String>,
     /// Keep data and logs
@@ -26,7 +29,7 @@ pub struct Arguments {
     pub keep: bool,
     /// Directory for data and logs [default: a new temporary directory]
     #[arg(long, value_name = "DIR")]
-    pub folder: Option<PathBuf>,
+    pub directory: Option<PathBuf>,
     /// Number of PD members
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = members)]
     pub members: usize,

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 const READ_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of a request. If no leader answers, the table keeps the last known state.
+/// Timeout of a request. If no leader responds, the table keeps the last known state.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -1,4 +1,5 @@
-//! The end of a run: stops the load, reads all data back, asks the stores for their replicas, and stops the processes.
+//! The end of a run: stops the load, reads all data back, asks the stores for their replicas, and stops the
+//! processes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -41,11 +42,11 @@ struct EndTimeouts {
 }
 
 impl EndTimeouts {
-    /// A person does not want to wait. A script wants the complete result.
+    /// A person does not want to wait for repairs, but keys that were not read would count as a failure.
     fn of(by_hand: bool) -> EndTimeouts {
         let s = Duration::from_secs;
         if by_hand {
-            EndTimeouts { load: s(1), replicas: Duration::ZERO, read_back: s(2), stores: Duration::ZERO }
+            EndTimeouts { load: s(1), replicas: Duration::ZERO, read_back: s(60), stores: Duration::ZERO }
         } else {
             EndTimeouts { load: s(30), replicas: s(240), read_back: s(240), stores: s(10) }
         }

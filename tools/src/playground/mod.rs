@@ -1,5 +1,5 @@
-//! The playground: a cluster of real processes under load. People can watch it and break things, and at the end it
-//! checks that no data was lost.
+//! The playground: a cluster of real processes under load. People can watch it and break things, and at the
+//! end it checks that no data was lost.
 
 mod arguments;
 mod cluster_view;
@@ -14,6 +14,7 @@ mod screen;
 mod start;
 mod summary;
 mod table;
+mod zones;
 
 use std::process::ExitCode;
 
@@ -62,7 +63,7 @@ async fn passes(screen: &Screen, arguments: &Arguments, input: UserInput) -> Res
 /// Runs all stages, from the start of the cluster to the last line of output.
 async fn whole(screen: &Screen, arguments: &Arguments, input: UserInput) -> Result<Summary> {
     let mut cluster = start::prepare(screen, arguments)?;
-    let folder = cluster.folder().display().to_string();
+    let directory = cluster.directory().display().to_string();
     let played = match start::bring_up(screen, arguments, &mut cluster).await {
         Ok(up) => play::play(screen, arguments, input, &mut cluster, up).await,
         Err(error) => Err(error),
@@ -77,9 +78,9 @@ async fn whole(screen: &Screen, arguments: &Arguments, input: UserInput) -> Resu
         summary.lines().iter().for_each(|line| screen.print(line));
     }
     let logs = if broken {
-        format!("data and logs: {folder} (see the *.log files, or run again with --log-level debug)")
+        format!("data and logs: {directory} (see the *.log files, or run again with --log-level debug)")
     } else if arguments.keep {
-        format!("data and logs: {folder}")
+        format!("data and logs: {directory}")
     } else {
         "data and logs are removed (use --keep to keep them)".to_string()
     };

@@ -17,6 +17,7 @@ use super::screen::{Screen, UserAction, UserInput, stopped};
 use super::start::Up;
 use super::summary::Summary;
 use super::table::{Numbers, status_line, table};
+use super::zones;
 
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of status lines if there is no terminal.
@@ -41,6 +42,8 @@ struct Play<'a> {
     faults: Faults,
     /// Time and name of a killed leader, until timestamps are available again.
     gone: Option<(Instant, String)>,
+    /// Indexes of the stores that were killed with their zone.
+    lost_zone: Vec<usize>,
     counted: Counted,
     numbers: Numbers,
     /// The last view whose changes were printed.
@@ -81,6 +84,7 @@ pub async fn play(
         schedule,
         faults,
         gone: None,
+        lost_zone: Vec::new(),
         counted,
         numbers,
         seen,
@@ -125,6 +129,7 @@ impl Play<'_> {
     async fn carry_out(&mut self, action: UserAction) {
         let outcome = match action {
             UserAction::KillLeader => self.kill_leader_by_hand().await,
+            UserAction::ToggleZone => self.toggle_zone(),
             UserAction::DrainStore => self.drain_store().await,
             UserAction::AddStore => self.add_store(),
         };
@@ -178,7 +183,7 @@ impl Play<'_> {
     fn report_new_leader(&mut self) {
         let Some((killed, name)) = &self.gone else { return };
         let results = self.up.probes.results();
-        if results.last_answer().is_none_or(|at| at <= *killed) {
+        if results.last_response().is_none_or(|at| at <= *killed) {
             return;
         }
         let window = super::load::Window { from: *killed, to: Instant::now() };
@@ -250,6 +255,26 @@ impl Play<'_> {
         Ok(())
     }
 
+    /// Kills all stores of the first zone, or restarts them if they were killed.
+    fn toggle_zone(&mut self) -> Result<()> {
+        let zone = zones::of_store(0);
+        if self.lost_zone.is_empty() {
+            for (index, store) in self.cluster.stores_mut().iter_mut().enumerate() {
+                if zones::of_store(index) == zone && store.process().is_running() {
+                    store.kill()?;
+                    self.lost_zone.push(index);
+                }
+            }
+            self.event(&format!("zone {zone} killed"));
+        } else {
+            while let Some(index) = self.lost_zone.pop() {
+                self.cluster.store(index).start()?;
+            }
+            self.event(&format!("zone {zone} started again"));
+        }
+        Ok(())
+    }
+
     async fn drain_store(&mut self) -> Result<()> {
         let view = self.up.poller.view();
         let up: Vec<u64> = view
@@ -261,7 +286,13 @@ impl Play<'_> {
         if up.len() <= REPLICAS {
             bail!("{} stores are Up, and {REPLICAS} replicas need as many: add a store first (a)", up.len());
         }
-        let id = up.last().copied().context("no store is Up")?;
+        // The last store of a zone would keep its replicas.
+        let zone = |id: &u64| {
+            let mut stores = self.cluster.stores().iter();
+            stores.position(|store| store.address() == view.stores[id].address).map(zones::of_store)
+        };
+        let shares_zone = |id: &&u64| up.iter().any(|other| other != *id && zone(other) == zone(id));
+        let id = up.iter().rfind(shares_zone).context("no zone has two stores: add a store first (a)")?;
         let leader = self.up.client.leader().context("PD has no leader")?;
         http::delete(&format!("{}/pd/api/v1/store/{id}", leader.address)).await?;
         self.event(&format!("store {id} is being drained, so its replicas move to other stores"));
@@ -270,6 +301,7 @@ impl Play<'_> {
 
     fn add_store(&mut self) -> Result<()> {
         let index = self.cluster.prepare_store()?;
+        zones::label(self.cluster, index);
         self.cluster.store(index).start()?;
         let store = &self.cluster.stores()[index];
         self.event(&format!("{} started at {}", store.name(), store.address()));

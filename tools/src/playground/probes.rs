@@ -28,7 +28,7 @@ const TIMES_KEPT: usize = 2_000;
 pub struct ProbeResults {
     pub timestamps: TimestampChecker,
     pub ids: IdChecker,
-    /// Times between two answers of the client with one request in flight.
+    /// Times between two responses of the client with one request in flight.
     pub gaps: Gaps,
     pace: Mutex<ProbeRate>,
 }
@@ -36,7 +36,7 @@ pub struct ProbeResults {
 #[derive(Debug, Default)]
 struct ProbeRate {
     times: VecDeque<Duration>,
-    last_answer: Option<Instant>,
+    last_response: Option<Instant>,
     last_error: String,
 }
 
@@ -48,9 +48,9 @@ impl ProbeResults {
         times.get(times.len() * 99 / 100).copied().unwrap_or_default()
     }
 
-    /// The time of the last answer to the client with one request in flight.
-    pub fn last_answer(&self) -> Option<Instant> {
-        self.pace().last_answer
+    /// The time of the last response to the client with one request in flight.
+    pub fn last_response(&self) -> Option<Instant> {
+        self.pace().last_response
     }
 
     pub fn last_error(&self) -> String {
@@ -65,10 +65,10 @@ impl ProbeResults {
         self.pace().last_error = error.to_string();
     }
 
-    fn answered(&self, asked: Instant) {
+    fn responded(&self, asked: Instant) {
         let now = Instant::now();
         let mut pace = self.pace();
-        if let Some(last) = pace.last_answer.replace(now) {
+        if let Some(last) = pace.last_response.replace(now) {
             self.gaps.waited(last, now);
         }
         if pace.times.len() == TIMES_KEPT {
@@ -115,7 +115,7 @@ async fn one_at_a_time(client: Client, results: Arc<ProbeResults>) {
     loop {
         let asked = Instant::now();
         if take(&client, 1, &results).await {
-            results.answered(asked);
+            results.responded(asked);
         }
         tokio::time::sleep(PAUSE_OF_ONE).await;
     }
@@ -133,7 +133,7 @@ async fn take(client: &Client, count: u32, results: &ProbeResults) -> bool {
     let question = results.timestamps.ask();
     match client.get_timestamps(count).await {
         Ok(range) => {
-            results.timestamps.answer(&question, range);
+            results.timestamps.respond(&question, range);
             true
         }
         Err(Error::TimestampFell { got, .. }) => {
@@ -141,7 +141,7 @@ async fn take(client: &Client, count: u32, results: &ProbeResults) -> bool {
             false
         }
         Err(error) => {
-            results.timestamps.no_answer(&question);
+            results.timestamps.no_response(&question);
             results.failed(&error);
             false
         }

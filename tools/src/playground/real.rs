@@ -1,4 +1,5 @@
-//! The playground with the real TiKV and TiDB: a cluster under a load of SQL transfers, to which people can connect.
+//! The playground with the real TiKV and TiDB: a cluster under a load of SQL transfers, to which people can
+//! connect.
 
 use std::time::Duration;
 

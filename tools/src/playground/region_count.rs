@@ -27,7 +27,8 @@ impl RegionCount {
     }
 }
 
-/// Asks every running store. `ids` maps store addresses to store IDs. Each Region should have `replicas` voters.
+/// Asks every running store. `ids` maps store addresses to store IDs. Each Region should have `replicas`
+/// voters.
 pub async fn count_regions(
     stores: &[Store],
     ids: &BTreeMap<String, u64>,
@@ -57,8 +58,8 @@ fn count(held: &BTreeMap<u64, Vec<HeldRegion>>, replicas: usize) -> RegionCount 
             region_count.wrong.push(text);
         }
     };
-    // The leader's report counts. If two peers claim to lead, the newer epoch counts, because a former leader may not
-    // know yet that it was replaced.
+    // The leader's report counts. If two peers claim to lead, the newer epoch counts, because a former leader
+    // may not know yet that it was replaced.
     let mut leaders: BTreeMap<u64, &HeldRegion> = BTreeMap::new();
     for region in held.values().flatten().filter(|region| region.role == "Leader") {
         let newest = leaders.entry(region.id).or_insert(region);

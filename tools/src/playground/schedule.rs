@@ -17,8 +17,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Plans the faults of a run. Each fault happens in a healthy cluster and is repaired before the next one. A third
-    /// of the run remains for the cluster to recover from the last one under load.
+    /// Plans the faults of a run. Each fault happens in a healthy cluster and is repaired before the next
+    /// one. A third of the run remains for the cluster to recover from the last one under load.
     pub fn chaos(start: Instant, length: Duration) -> Schedule {
         let mut schedule = Schedule::default();
         for (permille, fault) in [

@@ -12,13 +12,14 @@ use super::load::{self, ClientLoad};
 use super::probes::Probes;
 use super::screen::Screen;
 use super::table::grouped;
-use super::{REPLICAS, load::KEYS_EACH, load::WRITERS};
+use super::{REPLICAS, load::KEYS_EACH, load::WRITERS, zones};
 
 /// The usual ports of PD and TiKV.
 const PREFERRED: PreferredPorts = PreferredPorts { pd: 2379, store: 20_160, status: 20_180 };
 
-/// Pause between two calls of [`load::grow_tail`]. They add keys behind those of the writers until the stores split
-/// these keys off as the last Region. The pause gives the stores time to split while there are few such keys.
+/// Pause between two calls of [`load::grow_tail`]. They add keys behind those of the writers until the stores
+/// split these keys off as the last Region. The pause gives the stores time to split while there are few such
+/// keys.
 const TAIL_PAUSE: Duration = Duration::from_millis(300);
 
 /// Everything that runs once all stages are done.
@@ -32,7 +33,7 @@ pub struct Up {
 
 pub fn setup(arguments: &Arguments) -> Setup {
     Setup {
-        folder: arguments.folder.clone(),
+        directory: arguments.directory.clone(),
         keep: arguments.keep,
         log_level: arguments.log_level.clone(),
         preferred: Some(PREFERRED),
@@ -42,7 +43,8 @@ pub fn setup(arguments: &Arguments) -> Setup {
 
 /// Creates the cluster's directory and chooses ports.
 pub fn prepare(screen: &Screen, arguments: &Arguments) -> Result<Cluster> {
-    let cluster = Cluster::prepare(setup(arguments))?;
+    let mut cluster = Cluster::prepare(Setup { pd_toml: zones::PD_TOML.to_owned(), ..setup(arguments) })?;
+    (0..arguments.stores).for_each(|index| zones::label(&mut cluster, index));
     announce(screen, &cluster);
     Ok(cluster)
 }
@@ -50,7 +52,7 @@ pub fn prepare(screen: &Screen, arguments: &Arguments) -> Result<Cluster> {
 /// Prints which ports were busy, and where the files are.
 pub fn announce(screen: &Screen, cluster: &Cluster) {
     cluster.replaced_ports().iter().for_each(|line| screen.print(line));
-    screen.print(&format!("data and logs: {}", cluster.folder().display()));
+    screen.print(&format!("data and logs: {}", cluster.directory().display()));
 }
 
 pub async fn bring_up(screen: &Screen, arguments: &Arguments, cluster: &mut Cluster) -> Result<Up> {

@@ -10,8 +10,8 @@ pub struct Summary {
     pub stores_up: u64,
     /// Regions of which the stores hold every replica.
     pub complete: u64,
-    /// Whether missing replicas count as a failure. They do not if a person ended the run, because the cluster may have
-    /// been recovering.
+    /// Whether missing replicas count as a failure. They do not if a person ended the run, because the
+    /// cluster may have been recovering.
     pub replicas_promised: bool,
     pub incomplete_because: Vec<String>,
     pub acknowledged: u64,

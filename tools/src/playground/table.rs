@@ -20,8 +20,8 @@ pub struct Numbers {
     pub load_per_s: u64,
     /// Operations that failed and were retried, so far.
     pub errors: u64,
-    /// The last error of the load, and the last error of the probes. Shown while the load or the timestamps stand
-    /// still.
+    /// The last error of the load, and the last error of the probes. Shown while the load or the timestamps
+    /// stand still.
     pub trouble: [String; 2],
     /// Wrong values, timestamps and IDs so far.
     pub broken: u64,
@@ -53,7 +53,7 @@ pub fn table(view: &View, numbers: &Numbers) -> Vec<String> {
     lines.push(format!(
         "Try     target/debug/pd-ctl -u {page} top        the same with: status | why store 3"
     ));
-    let keys = "kill the leader of PD: k | drain a store: d | add a store: a      Stop: q or Ctrl-C";
+    let keys = "k: kill the PD leader | z: kill or restart zone z1 | d: drain a store | a: add one | q: stop";
     lines.push(format!("Press   {keys}"));
     lines
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Pause before a key is written again after a write with an unknown result. That write may still be on its way and
-/// would overwrite a newer one. Twice the client's request timeout.
+/// Pause before a key is written again after a write with an unknown result. That write may still be on its
+/// way and would overwrite a newer one. Twice the client's request timeout.
 const QUIET: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -57,8 +57,8 @@ impl KeyLedger {
         entry.attempts.is_empty() && entry.quiet_until.is_none_or(|until| until <= now)
     }
 
-    /// Whether a read of `key` may return `found`: the last acknowledged content, or that of a later write with an
-    /// unknown result.
+    /// Whether a read of `key` may return `found`: the last acknowledged content, or that of a later write
+    /// with an unknown result.
     pub fn allows(&self, key: u64, found: KeyContent) -> bool {
         match self.entries.get(&key) {
             Some(entry) => entry.acknowledged == found || entry.attempts.contains(&found),

@@ -1,5 +1,5 @@
-//! The load: writers and readers that use the stock TiKV client. Each has its own keys, and compares every read with
-//! what it has written.
+//! The load: writers and readers that use the stock TiKV client. Each has its own keys, and compares every
+//! read with what it has written.
 
 mod final_read;
 mod gaps;
@@ -29,7 +29,7 @@ const LOST_KEPT: usize = 20;
 #[derive(Debug)]
 pub struct LoadState {
     stop: AtomicBool,
-    /// Number of answered operations, including reads.
+    /// Number of completed operations, including reads.
     pub operations: AtomicU64,
     /// Number of operations that failed and were retried.
     pub errors: AtomicU64,
@@ -111,8 +111,8 @@ impl ClientLoad {
         &self.shared
     }
 
-    /// Ends the load and returns the ledgers in the order of their writers. A writer that does not end within `limit`
-    /// is aborted, and the result of its current write stays unknown.
+    /// Ends the load and returns the ledgers in the order of their writers. A writer that does not end within
+    /// `limit` is aborted, and the result of its current write stays unknown.
     pub async fn stop(mut self, limit: Duration) -> (Arc<LoadState>, Vec<KeyLedger>) {
         self.shared.stop.store(true, Ordering::Relaxed);
         let all = async { while self.writers.join_next().await.is_some() {} };

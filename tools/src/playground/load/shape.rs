@@ -1,7 +1,7 @@
 //! Format of the keys and values.
 //!
-//! The keys of all writers alternate over the whole key space, so that every Region has several writers. Each value has
-//! the number of its write and of its key, so that no two writes have the same value.
+//! The keys of all writers alternate over the whole key space, so that every Region has several writers. Each
+//! value has the number of its write and of its key, so that no two writes have the same value.
 
 use super::KeyContent;
 
@@ -12,11 +12,12 @@ pub const KEYS_EACH: u64 = 512;
 /// Bytes per value. With the keys of all writers, this makes several dozen small Regions within a minute.
 const VALUE_BYTES: usize = 1_000;
 
-/// Keys that are added to the tail in one step. The tail lies behind all writers' keys and grows until it is split off,
-/// so that the last Region has no writer's key. See [`WRITERS_END`].
+/// Keys that are added to the tail in one step. The tail lies behind all writers' keys and grows until it is
+/// split off, so that the last Region has no writer's key. See [`WRITERS_END`].
 pub const TAIL_STEP: u64 = 32;
-/// End of the writers' keys. If a scan of the stock client ends within the last Region, the client continues at the
-/// first Region. So scans are checked only up to this key, and only once the last Region begins behind it.
+/// End of the writers' keys. If a scan of the stock client ends within the last Region, the client continues
+/// at the first Region. So scans are checked only up to this key, and only once the last Region begins behind
+/// it.
 pub const WRITERS_END: &[u8] = b"v";
 
 /// Returns the key and value with this number in the tail behind all writers' keys.

@@ -1,4 +1,5 @@
-//! One writer. It chooses operations at random, repeats each write until it succeeds, and checks what it reads.
+//! One writer. It chooses operations at random, repeats each write until it succeeds, and checks what it
+//! reads.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -15,14 +16,14 @@ use tokio::time::timeout;
 use super::ledger::{KeyContent, KeyLedger};
 use super::{KEYS_EACH, LoadState, WRITERS, shape};
 
-/// Timeout of one attempt of an operation. The stock client has a timeout for requests, but not for its search for the
-/// PD leader.
+/// Timeout of one attempt of an operation. The stock client has a timeout for requests, but not for its
+/// search for the PD leader.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 const BATCH: usize = 8;
 const FILL_BATCH: usize = 32;
-/// Failures of one such batch before the fill is given up. With the retries of the stock client, this takes about half
-/// a minute.
+/// Failures of one such batch before the fill is given up. With the retries of the stock client, this takes
+/// about half a minute.
 const FILL_FAILURES_MAX: u32 = 20;
 /// Keys in the range of a scan, including those of other writers. The range covers several Regions.
 const SCAN_SPAN: u64 = 100;
@@ -178,8 +179,8 @@ impl LoadWriter {
     }
 }
 
-/// Writes every key of every writer once, in batches. Calls `progress` with the number of written keys after each
-/// batch.
+/// Writes every key of every writer once, in batches. Calls `progress` with the number of written keys after
+/// each batch.
 pub async fn fill(client: &RawClient, progress: impl Fn(u64)) -> Result<Vec<KeyLedger>> {
     let mut ledgers: Vec<KeyLedger> = (0..WRITERS).map(|_| KeyLedger::default()).collect();
     let mut done = 0;
@@ -207,8 +208,8 @@ pub async fn grow_tail(client: &RawClient, step: u64) -> Result<()> {
     until_ok(async || Ok(client.batch_put(pairs.clone()).await?)).await
 }
 
-/// Repeats a write of the initial fill. Some failures are normal while Regions split, but not `FILL_FAILURES_MAX` in a
-/// row.
+/// Repeats a write of the initial fill. Some failures are normal while Regions split, but not
+/// `FILL_FAILURES_MAX` in a row.
 async fn until_ok(write: impl AsyncFn() -> Result<()>) -> Result<()> {
     let mut failures = 0;
     while let Err(error) = attempt(write()).await {

@@ -77,7 +77,8 @@ impl Screen {
             out.queue(Clear(ClearType::UntilNewLine))?;
             out.write_all(b"\r\n")?;
         }
-        // With more lines than the screen has, it would scroll, and the cursor could not return to the first line.
+        // With more lines than the screen has, it would scroll, and the cursor could not return to the first
+        // line.
         drawn.shown = drawn.lines.len().min(usize::from(height.saturating_sub(1)));
         for line in drawn.lines.iter().take(drawn.shown) {
             out.write_all(fit(line).as_bytes())?;

@@ -1,5 +1,5 @@
-//! Terminal output: lines that stay, and below them a few lines that are redrawn in place. Without a terminal, only the
-//! lines that stay are printed, without escape sequences.
+//! Terminal output: lines that stay, and below them a few lines that are redrawn in place. Without a
+//! terminal, only the lines that stay are printed, without escape sequences.
 
 mod live;
 mod stage;

@@ -10,12 +10,13 @@ use tokio::sync::{mpsc, watch};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UserAction {
     KillLeader,
+    ToggleZone,
     DrainStore,
     AddStore,
 }
 
-/// Receives actions and stop requests. The first stop request asks for an orderly end, the second one ends the program
-/// at once.
+/// Receives actions and stop requests. The first stop request asks for an orderly end, the second one ends
+/// the program at once.
 #[derive(Debug)]
 pub struct UserInput {
     actions: mpsc::Receiver<UserAction>,
@@ -88,6 +89,7 @@ fn read_keys(sender: &mpsc::Sender<UserAction>, stop: &watch::Sender<u32>) {
             KeyCode::Char('c') if control => stop.send_modify(|count| *count += 1),
             KeyCode::Char('q') => stop.send_modify(|count| *count = (*count).max(1)),
             KeyCode::Char('k') => drop(sender.try_send(UserAction::KillLeader)),
+            KeyCode::Char('z') => drop(sender.try_send(UserAction::ToggleZone)),
             KeyCode::Char('d') => drop(sender.try_send(UserAction::DrainStore)),
             KeyCode::Char('a') => drop(sender.try_send(UserAction::AddStore)),
             _ => {}

@@ -20,5 +20,6 @@ mod shadow;
 mod snapshot;
 mod switch;
 mod tikv_pd_setups;
+mod tutorial;
 mod upgrade;
 mod watches;

@@ -1,5 +1,5 @@
-//! Compiles every file under `protos/` with protox, so that no protoc is needed. Besides tonic's code, it writes the
-//! descriptors, the constants in `methods`, and the accessors for the headers of PD's messages.
+//! Compiles every file under `protos/` with protox, so that no protoc is needed. Besides tonic's code, it
+//! writes the descriptors, the constants in `methods`, and the accessors for the headers of PD's messages.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -67,8 +67,8 @@ fn headers(descriptors: &FileDescriptorSet) -> Result<String, fmt::Error> {
     Ok(code)
 }
 
-/// The type that prost generates for a top-level message. It spells acronyms as words, so `.pdpb.GetGCStateRequest`
-/// becomes `crate::pdpb::GetGcStateRequest`.
+/// The type that prost generates for a top-level message. It spells acronyms as words, so
+/// `.pdpb.GetGCStateRequest` becomes `crate::pdpb::GetGcStateRequest`.
 fn rust_type(message: &str) -> String {
     let letters: Vec<char> = message.chars().collect();
     let letter = |(at, letter): (usize, &char)| {

@@ -1,5 +1,5 @@
-//! The keys of the records that a new PD group needs to carry on a cluster. `pd-ctl` writes them into a snapshot, and the
-//! server knows them among many others. The paths are those of tikv/pd.
+//! The keys of the records that a new PD group needs to carry on a cluster. `pd-ctl` writes them into a
+//! snapshot, and the server knows them among many others. The paths are those of tikv/pd.
 
 /// The keys under the root of one cluster, `/pd/{cluster id}`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,5 @@
-//! The stable codes of health checks, each with its meaning and remedy. The table in `docs/health.md` is generated from
-//! them.
+//! The stable codes of health checks, each with its meaning and remedy. The table in `docs/health.md` is
+//! generated from them.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -15,7 +15,8 @@ use crate::Severity;
 const UNKNOWN: &str = "UNKNOWN";
 /// Most codes of newer versions that this process keeps.
 const NEWER_MAX: usize = 64;
-/// Codes that only newer versions know. They are kept until the process ends, so that a [`Code`] can be copied.
+/// Codes that only newer versions know. They are kept until the process ends, so that a [`Code`] can be
+/// copied.
 static NEWER: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
 /// Most bytes of such a code.
 const NEWER_BYTES_MAX: usize = 64;
@@ -130,8 +131,8 @@ impl<'de> Deserialize<'de> for Code {
     }
 }
 
-/// Returns the word of a newer version's code, and adds it to those that are kept. `UNKNOWN` if it is no code, or if there
-/// are too many.
+/// Returns the word of a newer version's code, and adds it to those that are kept. `UNKNOWN` if it is no
+/// code, or if there are too many.
 fn newer(word: &str, kept: &mut Vec<&'static str>) -> &'static str {
     let is_code = |b: u8| b.is_ascii_uppercase() || b.is_ascii_digit() || b == b'_';
     if word.len() > NEWER_BYTES_MAX || !word.bytes().all(is_code) {

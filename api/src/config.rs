@@ -29,7 +29,8 @@ pub struct ConfigItem {
     pub origin: Option<ConfigOrigin>,
 }
 
-/// Where a setting's value comes from, and its alternatives. These fields are either all present or all absent.
+/// Where a setting's value comes from, and its alternatives. These fields are either all present or all
+/// absent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigOrigin {
     /// `default`, `file`, `flag`, `online`, `temporary` or `cluster` (worked out by the cluster itself).

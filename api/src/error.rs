@@ -6,8 +6,8 @@ use utoipa::ToSchema;
 /// An error of a v2 route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApiError {
-    /// The code for programs, which stays stable, such as `BAD_PARAMETER`, `NOT_FOUND`, `NO_LEADER`, `NO_VIEW`,
-    /// `NOT_BOOTSTRAPPED`, `BUSY`, `FULL` or `INTERNAL`.
+    /// The code for programs, which stays stable, such as `BAD_PARAMETER`, `NOT_FOUND`, `NO_LEADER`,
+    /// `NO_VIEW`, `NOT_BOOTSTRAPPED`, `BUSY`, `FULL` or `INTERNAL`.
     pub code: String,
     /// The text for people. It says what is wrong and what would be right.
     pub message: String,

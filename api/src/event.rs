@@ -50,7 +50,8 @@ pub struct Event {
     /// The severity of that check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub severity: Option<Severity>,
-    /// When the problem, the time without a leader, the pause or the minute of the operators started, in ms since 1970.
+    /// When the problem, the time without a leader, the pause or the minute of the operators started, in ms
+    /// since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_ms: Option<u64>,
     /// True if a check has ended only for some of the stores, members or rules with which it began.

@@ -16,10 +16,11 @@ pub struct Forecast {
     pub bytes: u64,
     /// Leaderships that go to another store.
     pub leader_transfers: u64,
-    /// Expected duration in ms. Null if nothing moves, or if no store limit applies and no speed was measured.
+    /// Expected duration in ms. Null if nothing moves, or if no store limit applies and no speed was
+    /// measured.
     pub takes_ms: Option<u64>,
-    /// What the duration was computed from: `measured`, the speed at which a store filled up or emptied in the last 10
-    /// min, or `store-limits`.
+    /// What the duration was computed from: `measured`, the speed at which a store filled up or emptied in
+    /// the last 10 min, or `store-limits`.
     pub basis: Option<String>,
     /// All stores, ordered by ID. Those that would join come last.
     pub stores: Vec<ForecastStore>,

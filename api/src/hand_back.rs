@@ -17,7 +17,8 @@ pub struct NamedMember {
 pub struct HandBackRequest {
     /// The ID of the cluster, as a guard against a request that reaches the wrong group.
     pub cluster_id: String,
-    /// The members of the tikv/pd, to which clients are sent from now on. Empty if it will run at this group's addresses.
+    /// The members of the tikv/pd, to which clients are sent from now on. Empty if it will run at this
+    /// group's addresses.
     pub to: Vec<NamedMember>,
     /// The URLs of the tikv/pd as the operator gave them. A repetition must use the same ones.
     pub urls: Vec<String>,
@@ -37,7 +38,8 @@ pub struct HandedBack {
     /// Set if each member writes the last state into the files of the tikv/pd that it has replaced.
     #[serde(default)]
     pub etcd_log: Option<EtcdLog>,
-    /// The group has stopped by itself, because its fence was removed. tikv/pd has gone on without its records.
+    /// The group has stopped by itself, because its fence was removed. tikv/pd has gone on without its
+    /// records.
     #[serde(default)]
     pub abandoned: bool,
 }
@@ -67,21 +69,25 @@ pub struct HandBack {
     pub member: NamedMember,
     /// The members besides the one that responds.
     pub others: Vec<NamedMember>,
-    /// This group has replaced a tikv/pd in place, most of whose members it still has, and this member has not lost its old data.
+    /// This group has replaced a tikv/pd in place, most of whose members it still has, and this member has
+    /// not lost its old data.
     pub has_old_group: bool,
     /// The etcd of a tikv/pd still owns the keys of other programs, so only that tikv/pd can get the cluster.
     #[serde(default)]
     pub keeps_etcd: bool,
-    /// This member has sealed the files of the tikv/pd that it has replaced, so tikv/pd cannot start there before a hand-back.
+    /// This member has sealed the files of the tikv/pd that it has replaced, so tikv/pd cannot start there
+    /// before a hand-back.
     #[serde(default)]
     pub is_sealed: bool,
-    /// The client URLs of the members of the tikv/pd from which this group has taken the cluster, as far as it still knows them.
+    /// The client URLs of the members of the tikv/pd from which this group has taken the cluster, as far as
+    /// it still knows them.
     #[serde(default)]
     pub old_urls: Vec<String>,
     /// Everything that prevents a hand-back now.
     pub obstacles: Vec<String>,
     /// What would be lost, because tikv/pd does not have it.
     pub warnings: Vec<String>,
-    /// Set once this member serves no more, and its snapshot has the last records. In place, tikv/pd can then start on its directory.
+    /// Set once this member serves no more, and its snapshot has the last records. In place, tikv/pd can then
+    /// start on its directory.
     pub handed_back: Option<HandedBack>,
 }

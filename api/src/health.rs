@@ -42,7 +42,7 @@ impl From<String> for Severity {
 }
 
 impl Severity {
-    /// The exit code of `pd-ctl status`. Code 3 means that no member answers.
+    /// The exit code of `pd-ctl status`. Code 3 means that no member responds.
     #[must_use]
     pub const fn exit_code(self) -> u8 {
         match self {
@@ -112,13 +112,14 @@ pub struct Check {
     pub bytes: Option<u64>,
     /// Start of the problem, in ms since 1970. Null if this member does not know it.
     pub since_ms: Option<u64>,
-    /// Set if the problem began at some time between `since_ms` and this one, because PD's leader changed meanwhile.
+    /// Set if the problem began at some time between `since_ms` and this one, because PD's leader changed
+    /// meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_latest_ms: Option<u64>,
     /// Age of the oldest case, in ms.
     pub oldest_ms: Option<u64>,
-    /// The cause in at most 80 characters, such as `Zone z2 is down`. Checks with the same headline have one cause, and are
-    /// shown as one entry. Empty if an older version reports the check.
+    /// The cause in at most 80 characters, such as `Zone z2 is down`. Checks with the same headline have one
+    /// cause, and are shown as one entry. Empty if an older version reports the check.
     #[serde(default)]
     pub headline: String,
     /// The problem in one sentence.
@@ -209,8 +210,8 @@ pub struct Health {
     pub member: String,
     /// The leader's name. Null if there is no leader.
     pub leader: Option<String>,
-    /// True if the leader created it. Other members know nothing about Regions and stores, and report only their own
-    /// view.
+    /// True if the leader created it. Other members know nothing about Regions and stores, and report only
+    /// their own view.
     pub by_leader: bool,
     pub term: u64,
     /// Since when no leader is ready to serve, in ms since 1970. Null while there is one.
@@ -226,7 +227,8 @@ pub struct Health {
     /// All active mutes, including those that hide no check now.
     #[serde(default, deserialize_with = "known")]
     pub muted: Vec<Mute>,
-    /// What all Regions would keep their quorum through, such as `the loss of any one zone`. Null unless all replicas work.
+    /// What all Regions would keep their quorum through, such as `the loss of any one zone`. Null unless all
+    /// replicas work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survives: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -239,7 +241,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// The exit code of `pd-ctl status`. The view of a single member does not show that the cluster is healthy.
+    /// The exit code of `pd-ctl status`. The view of a single member does not show that the cluster is
+    /// healthy.
     #[must_use]
     pub const fn exit_code(&self) -> u8 {
         match self.verdict.exit_code() {

@@ -17,13 +17,15 @@ pub struct HeatMap {
     /// Duration of a column, in ms.
     pub step_ms: u64,
     pub columns: usize,
-    /// Borders of the rows in upper-case hex, one more than there are rows. An empty last border is the end of the key space.
+    /// Borders of the rows in upper-case hex, one more than there are rows. An empty last border is the end
+    /// of the key space.
     pub keys: Vec<String>,
     /// The same borders, decoded for people.
     pub key_texts: Vec<String>,
     /// The table in which each row starts, or null.
     pub tables: Vec<Option<String>>,
-    /// The load per Region in each cell, row after row: that of one of the hottest Regions, or else the mean of a range.
+    /// The load per Region in each cell, row after row: that of one of the hottest Regions, or else the mean
+    /// of a range.
     pub cells: HeatLane,
     /// The ten Regions with the highest load, the hottest first.
     pub hottest: Vec<HotRegion>,

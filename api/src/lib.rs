@@ -1,12 +1,14 @@
-//! The types of our own HTTP API, under `/pd/api/v2`, with one module per resource. The server, the web page, `pd-ctl` and
-//! the OpenAPI document use them. The module [`json`] holds the decoder for request bodies and for the files of `pd-ctl`.
+//! The types of our own HTTP API, under `/pd/api/v2`, with one module per resource. The server, the web page,
+//! `pd-ctl` and the OpenAPI document use them. The module [`json`] holds the decoder for request bodies and
+//! for the files of `pd-ctl`.
 //!
-//! Times are in milliseconds since 1970 (`_ms`). Unknown values are `null`, never 0. IDs of members and of the cluster
-//! are strings, because they are random 64-bit numbers, and numbers in a browser are exact only up to 53 bits.
+//! Times are in milliseconds since 1970 (`_ms`). Unknown values are `null`, never 0. IDs of members and of
+//! the cluster are strings, because they are random 64-bit numbers, and numbers in a browser are exact only
+//! up to 53 bits.
 //!
-//! Members and `pd-ctl` of different versions read each other's answers. So a new field is an `Option` or has
-//! `#[serde(default)]`, and a reader accepts codes and severities that it does not know. It leaves out a [`Subject`] of an
-//! unknown kind.
+//! Members and `pd-ctl` of different versions read each other's responses. So a new field is an `Option` or
+//! has `#[serde(default)]`, and a reader accepts codes and severities that it does not know. It leaves out a
+//! [`Subject`] of an unknown kind.
 
 mod audit;
 mod cluster_keys;
@@ -66,14 +68,14 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 /// Reads a value. `None` if this version cannot read it, such as a [`Subject`] of an unknown kind.
-fn if_known<'de, D: Deserializer<'de>, T: DeserializeOwned>(answer: D) -> Result<Option<T>, D::Error> {
-    let value = Option::<Value>::deserialize(answer)?;
+fn if_known<'de, D: Deserializer<'de>, T: DeserializeOwned>(response: D) -> Result<Option<T>, D::Error> {
+    let value = Option::<Value>::deserialize(response)?;
     Ok(value.and_then(|value| serde_json::from_value(value).ok()))
 }
 
 /// Reads a list, without the elements that this version cannot read.
-fn known<'de, D: Deserializer<'de>, T: DeserializeOwned>(answer: D) -> Result<Vec<T>, D::Error> {
-    let values = Vec::<Value>::deserialize(answer)?;
+fn known<'de, D: Deserializer<'de>, T: DeserializeOwned>(response: D) -> Result<Vec<T>, D::Error> {
+    let values = Vec::<Value>::deserialize(response)?;
     Ok(values.into_iter().filter_map(|value| serde_json::from_value(value).ok()).collect())
 }
 
@@ -84,7 +86,7 @@ macro_rules! words {
             /// All values, in their order.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// The word in answers, metric labels and texts.
+            /// The word in responses, metric labels and texts.
             #[must_use]
             pub const fn word(self) -> &'static str {
                 match self { $(Self::$variant => $word),* }
@@ -105,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_those_of_the_answers() {
+    fn words_are_those_of_the_responses() {
         fn check<T: serde::Serialize + Copy>(all: &[T], word: impl Fn(T) -> &'static str) {
             for value in all {
                 assert_eq!(serde_json::to_value(value).unwrap(), word(*value));
@@ -121,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_a_newer_version_are_read() {
+    fn responses_of_a_newer_version_are_read() {
         let check = r#"{"code": "NEW_CODE", "severity": "new", "count": 1, "summary": "s", "more": 0, "next": [],
             "subjects": [{"new": 5}, {"store": 4}], "cause": {"code": "STORE_DOWN", "subject": {"new": "x"}}, "new": {}}"#;
         let check: Check = serde_json::from_str(check).unwrap();

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The Regions with a replica on one store, and their state if that store were lost now. A replica counts as healthy if
-/// it votes, is not lost, and is not so far behind that it needs a snapshot. If the store is already silent, this is
-/// the state if it never comes back.
+/// The Regions with a replica on one store, and their state if that store were lost now. A replica counts as
+/// healthy if it votes, is not lost, and is not so far behind that it needs a snapshot. If the store is
+/// already silent, this is the state if it never comes back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StoreLoss {
     /// Time of the data, in ms since 1970.
@@ -23,9 +23,11 @@ pub struct StoreLoss {
     pub lost: u64,
     /// Regions that would have exactly one healthy replica.
     pub on_one_replica: u64,
-    /// Regions that would have no majority. They could neither be read nor written until other stores come back.
+    /// Regions that would have no majority. They could neither be read nor written until other stores come
+    /// back.
     pub without_majority: u64,
-    /// At most 20 of the Regions that would be lost, on one replica or without a majority. Lost ones come first.
+    /// At most 20 of the Regions that would be lost, on one replica or without a majority. Lost ones come
+    /// first.
     pub named: Vec<u64>,
     /// The result in one sentence.
     pub summary: String,

@@ -1,4 +1,5 @@
-//! The key space, divided into cells. Its size does not depend on the number of Regions, so it fits a strip or a table.
+//! The key space, divided into cells. Its size does not depend on the number of Regions, so it fits a strip
+//! or a table.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +17,8 @@ pub struct HeatLane {
     pub min: f64,
     /// The largest value.
     pub max: f64,
-    /// One byte per cell, in base64. 0 means no traffic, 1 to 254 are logarithmic between `min` and `max`, and 255 is
-    /// unknown.
+    /// One byte per cell, in base64. 0 means no traffic, 1 to 254 are logarithmic between `min` and `max`,
+    /// and 255 is unknown.
     pub v: String,
 }
 
@@ -50,8 +51,8 @@ pub struct Trouble {
     pub holes: u64,
     /// Regions with at least one of these problems.
     pub regions: u64,
-    /// One of these Regions, for a `why` request. An unavailable one if there is any. Null if there are only ranges
-    /// without a Region.
+    /// One of these Regions, for a `why` request. An unavailable one if there is any. Null if there are only
+    /// ranges without a Region.
     pub example: Option<u64>,
 }
 
@@ -62,8 +63,8 @@ pub struct KeyMap {
     pub as_of_ms: u64,
     /// Regions that were reported to this leader, in permille.
     pub heard_permille: u16,
-    /// Borders of the cells in upper-case hex, one more than there are cells. An empty last border is the end of the
-    /// key space.
+    /// Borders of the cells in upper-case hex, one more than there are cells. An empty last border is the end
+    /// of the key space.
     pub keys: Vec<String>,
     /// The same borders, decoded for people.
     #[serde(default)]
@@ -79,8 +80,8 @@ pub struct KeyMap {
     pub heat: Heat,
     /// The placement rules of each cell, as an index into `rules`.
     pub rule: Vec<u32>,
-    /// Names of placement rules, such as `pd/default`. A cell with several rules has one text for all of them, such as
-    /// `pd/default, tiflash/*`.
+    /// Names of placement rules, such as `pd/default`. A cell with several rules has one text for all of
+    /// them, such as `pd/default, tiflash/*`.
     pub rules: Vec<String>,
     /// Problems, by cell number.
     // JSON objects have only strings as keys.
@@ -92,8 +93,8 @@ pub struct KeyMap {
 }
 
 impl HeatLane {
-    /// Converts values to one byte each. 0 stays 0, and the others are on a logarithmic scale between the smallest and
-    /// the largest.
+    /// Converts values to one byte each. 0 stays 0, and the others are on a logarithmic scale between the
+    /// smallest and the largest.
     pub fn of(unit: &str, values: impl Iterator<Item = f64> + Clone) -> HeatLane {
         let warm = values.clone().filter(|value| *value > 0.0);
         let (min, max) =

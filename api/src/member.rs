@@ -15,10 +15,11 @@ pub struct MemberList {
     /// The leader's name. Null if there is none.
     pub leader: Option<String>,
     pub term: u64,
-    /// When the leader became leader, in ms since 1970. The leader reports it, or this member observed it. Null if
-    /// unknown.
+    /// When the leader became leader, in ms since 1970. The leader reports it, or this member observed it.
+    /// Null if unknown.
     pub leads_since_ms: Option<u64>,
-    /// Since when this member knows no leader that is ready to serve, in ms since 1970. Null while it knows one.
+    /// Since when this member knows no leader that is ready to serve, in ms since 1970. Null while it knows
+    /// one.
     pub no_leader_since_ms: Option<u64>,
     /// Sorted by ID.
     pub rows: Vec<MemberRow>,
@@ -65,15 +66,18 @@ pub struct MemberRow {
     pub lag: Option<u64>,
     /// Mean duration of a log sync in the last 30 s, in milliseconds. Null if there was none.
     pub fsync_mean_ms: Option<f64>,
-    /// 99th percentile of the duration of a log sync in the last 30 s, in milliseconds. Null if there was none.
+    /// 99th percentile of the duration of a log sync in the last 30 s, in milliseconds. Null if there was
+    /// none.
     pub fsync_p99_ms: Option<f64>,
-    /// How far its clock is ahead of this member's clock, in milliseconds. Its accuracy depends on the round-trip time.
+    /// How far its clock is ahead of this member's clock, in milliseconds. Its accuracy depends on the
+    /// round-trip time.
     pub clock_offset_ms: Option<i64>,
     /// Its clock when it responded, in ms since 1970.
     pub clock_ms: Option<u64>,
     /// The version of its program.
     pub version: String,
-    /// Size of its data directory in bytes, measured about once per minute. Null before the first measurement.
+    /// Size of its data directory in bytes, measured about once per minute. Null before the first
+    /// measurement.
     pub data_bytes: Option<u64>,
     /// When it last responded, in ms since 1970.
     pub last_heard_ms: Option<u64>,
@@ -99,10 +103,11 @@ pub struct LeaderChange {
 pub struct TimestampState {
     /// Timestamps per second.
     pub per_s: Option<f64>,
-    /// Timestamps stay below a durable bound. How far it is ahead of the leader's clock or of the last timestamp,
-    /// whichever is later, in milliseconds.
+    /// Timestamps stay below a durable bound. How far it is ahead of the leader's clock or of the last
+    /// timestamp, whichever is later, in milliseconds.
     pub bound_ahead_ms: Option<i64>,
-    /// How far the last timestamp is ahead of the leader's clock, in milliseconds. Null if the last timestamp is old.
+    /// How far the last timestamp is ahead of the leader's clock, in milliseconds. Null if the last timestamp
+    /// is old.
     pub offset_ms: Option<i64>,
 }
 

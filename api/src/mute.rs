@@ -1,4 +1,5 @@
-//! Mutes for health checks. A muted check is still reported and counted, but it does not affect the health status.
+//! Mutes for health checks. A muted check is still reported and counted, but it does not affect the health
+//! status.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

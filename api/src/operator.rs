@@ -69,8 +69,8 @@ pub struct OperatorRate {
     pub broken_off: u64,
 }
 
-/// The effect that the balance expects of an operator: the scores of the two stores before and after it. Both include
-/// all other running operators.
+/// The effect that the balance expects of an operator: the scores of the two stores before and after it. Both
+/// include all other running operators.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperatorGain {
     /// The unit of the scores: `bytes` that a store holds, or `leaders`.

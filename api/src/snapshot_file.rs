@@ -7,13 +7,14 @@
 //! | end | a length of 0, the number of records (8 bytes), zeros up to a multiple of 512 bytes |
 //! | checksum | SHA-256 of all bytes before it |
 //!
-//! Numbers are big-endian. The last two parts are as in a snapshot of etcd, so that `etcdctl snapshot save` accepts it.
+//! Numbers are big-endian. The last two parts are as in a snapshot of etcd, so that `etcdctl snapshot save`
+//! accepts it.
 
 use std::io::{self, Read};
 
 use sha2::{Digest, Sha256};
 
-/// Name of the file in the empty data folder of a member that starts a group from it.
+/// Name of the file in the empty data directory of a member that starts a group from it.
 pub const RESTORED_FILE: &str = "restore.snapshot";
 
 const MAGIC: &[u8; 8] = b"PDSTATE\n";
@@ -104,8 +105,8 @@ impl SnapshotEncoder {
     }
 }
 
-/// Reads a snapshot record by record. Nothing is certain before [`SnapshotReader::next_record`] has returned `None`,
-/// because the checksum comes last. So read a file once to check it, and once more to use it.
+/// Reads a snapshot record by record. Nothing is certain before [`SnapshotReader::next_record`] has returned
+/// `None`, because the checksum comes last. So read a file once to check it, and once more to use it.
 pub struct SnapshotReader<R> {
     input: R,
     hash: Sha256,

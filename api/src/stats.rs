@@ -26,8 +26,8 @@ pub struct Figure {
     pub value: Option<f64>,
     /// Additional information, such as the worst case.
     pub note: Option<String>,
-    /// Values of the last hour, oldest first, with null for unknown ones. Between two samples, a stream sends null
-    /// instead of the list, and the previous list stays valid.
+    /// Values of the last hour, oldest first, with null for unknown ones. Between two samples, a stream sends
+    /// null instead of the list, and the previous list stays valid.
     pub series: Option<Vec<Option<f64>>>,
     /// Time between two values of `series`, in milliseconds.
     pub step_ms: u64,

@@ -6,7 +6,8 @@ use utoipa::ToSchema;
 /// Whether some stores may stop now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StopCheck {
-    /// True if every Region keeps its quorum without these stores and those on hold, and PD without its members on their hosts.
+    /// True if every Region keeps its quorum without these stores and those on hold, and PD without its
+    /// members on their hosts.
     pub ok: bool,
     /// The result in one sentence.
     pub summary: String,
@@ -22,7 +23,8 @@ pub struct StopCheck {
     pub next: Vec<String>,
 }
 
-/// Stores that are reserved for a stop. They lose their leaders and get no replicas, and their replicas are not replaced.
+/// Stores that are reserved for a stop. They lose their leaders and get no replicas, and their replicas are
+/// not replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Hold {
     /// The selector of the request. Stores that have matched it only later are not on hold.
@@ -50,7 +52,8 @@ pub struct HoldRequest {
     /// Who requests it, in 1 to 64 characters.
     #[schema(min_length = 1, max_length = 64)]
     pub by: String,
-    /// The user who runs the command, if `by` names somebody else. This user can end the hold without naming the holder.
+    /// The user who runs the command, if `by` names somebody else. This user can end the hold without naming
+    /// the holder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 64)]
     pub user: Option<String>,

@@ -69,7 +69,8 @@ pub enum Liveness {
 
 words! { Liveness: Connected "Connected", Disconnected "Disconnected", Down "Down", Unknown "Unknown" }
 
-/// One store. Its fields change only with a heartbeat or a decision, so the row of an idle store stays the same.
+/// One store. Its fields change only with a heartbeat or a decision, so the row of an idle store stays the
+/// same.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StoreRow {
     pub id: u64,
@@ -90,8 +91,8 @@ pub struct StoreRow {
     pub available_bytes: Option<u64>,
     /// Size of its disk, in bytes.
     pub capacity_bytes: Option<u64>,
-    /// Seconds until its disk is full, at the rate of the last hour and without the replicas that PD moved. Needs data of at
-    /// least 5 min. Null if the disk does not fill up, or if the time is unknown.
+    /// Seconds until its disk is full, at the rate of the last hour and without the replicas that PD moved.
+    /// Needs data of at least 5 min. Null if the disk does not fill up, or if the time is unknown.
     pub full_in_s: Option<u64>,
     /// Number of its replicas, including leaders.
     pub regions: Option<u64>,
@@ -125,8 +126,8 @@ pub struct StoreRow {
 }
 
 impl StoreRow {
-    /// Used space of the store's disk in per cent, including the data of other programs. `None` if it is unknown.
-    /// Alarms use the same value.
+    /// Used space of the store's disk in per cent, including the data of other programs. `None` if it is
+    /// unknown. Alarms use the same value.
     #[must_use]
     pub fn used_percent(&self) -> Option<u64> {
         let (capacity, available) = (self.capacity_bytes?, self.available_bytes?);
@@ -141,7 +142,8 @@ pub struct LimitRow {
     pub kind: String,
     /// Most replicas per minute. Null means no limit.
     pub rate: Option<f64>,
-    /// How often operators waited for this limit in the last hour, or since this leader took over if that is later.
+    /// How often operators waited for this limit in the last hour, or since this leader took over if that is
+    /// later.
     #[serde(default)]
     pub refused_1h: Option<u64>,
 }

@@ -21,7 +21,8 @@ pub struct View {
     pub timestamps: Option<TimestampState>,
     /// All stores, sorted by ID. Null if only figures were requested.
     pub stores: Option<Vec<StoreRow>>,
-    /// Running operators first, then finished ones with the newest first. Null if only figures were requested.
+    /// Running operators first, then finished ones with the newest first. Null if only figures were
+    /// requested.
     pub operators: Option<Vec<OperatorRow>>,
     /// Operators of the last hour, counted by kind. Empty if only figures were requested.
     #[serde(default)]

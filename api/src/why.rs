@@ -43,8 +43,8 @@ pub struct WhyPeer {
     pub state: String,
     /// Seconds since the Region's leader last received a message from it.
     pub down_s: Option<u64>,
-    /// Its position in the placement rule: `voter`, `to-replace`, `joining`, `catching-up`, `demoting`, `undecided`,
-    /// `kept-apart` or `surplus`.
+    /// Its position in the placement rule: `voter`, `to-replace`, `joining`, `catching-up`, `demoting`,
+    /// `undecided`, `kept-apart` or `surplus`.
     pub place: String,
     /// The position in plain words, with the reason.
     pub fit: String,
@@ -105,7 +105,8 @@ pub struct WhyLimit {
     pub rate: String,
     /// Units that are available now. A large replica costs 1,000. Null if there is no limit.
     pub available: Option<u64>,
-    /// How often operators waited for this limit in the last hour, or since this leader took over if that is later.
+    /// How often operators waited for this limit in the last hour, or since this leader took over if that is
+    /// later.
     pub refused_1h: u64,
 }
 
@@ -115,8 +116,8 @@ pub struct WhyStore {
     pub id: u64,
     /// `Preparing`, `Serving`, `Removing` or `Removed`.
     pub node_state: String,
-    /// `Connected`, `Disconnected` or `Down`, as in the health status. `Unknown` if a new leader has not received a
-    /// heartbeat yet and has not waited for long, or if no heartbeat is expected any more.
+    /// `Connected`, `Disconnected` or `Down`, as in the health status. `Unknown` if a new leader has not
+    /// received a heartbeat yet and has not waited for long, or if no heartbeat is expected any more.
     pub liveness: String,
     /// Number of Regions that it leads.
     pub leaders: u64,
@@ -130,8 +131,8 @@ pub struct WhyStore {
     pub bytes: u64,
     /// The size that balancing aims for, in bytes. Null if balancing excludes the store.
     pub target_bytes: Option<u64>,
-    /// Time of its last heartbeat, in ms since 1970, to this leader or else the last one on record. Null if there was
-    /// none.
+    /// Time of its last heartbeat, in ms since 1970, to this leader or else the last one on record. Null if
+    /// there was none.
     pub last_heartbeat_ms: Option<u64>,
     /// How many replicas per minute may move to and from the store.
     pub limits: Vec<WhyLimit>,

@@ -1,5 +1,6 @@
-//! `released.json` has answers of the first release, with every field of its types: once with values, and once without.
-//! `pd-ctl` must read the answers of such a server, and such a `pd-ctl` must find its fields in ours.
+//! `released.json` has responses of the first release, with every field of its types: once with values, and
+//! once without. `pd-ctl` must read the responses of such a server, and such a `pd-ctl` must find its fields
+//! in ours.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test ends where something is not as it set it up")]
 
@@ -11,14 +12,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// Reads the answers of a type, and checks that they have the same fields when they are written again.
-fn check<T: DeserializeOwned + Serialize>(answers: &Value, name: &str) {
-    let answers = answers[name].as_array().unwrap();
-    assert_eq!(answers.len(), 2, "{name}");
-    for answer in answers {
+/// Reads the responses of a type, and checks that they have the same fields when they are written again.
+fn check<T: DeserializeOwned + Serialize>(responses: &Value, name: &str) {
+    let responses = responses[name].as_array().unwrap();
+    assert_eq!(responses.len(), 2, "{name}");
+    for response in responses {
         let read: T =
-            serde_json::from_value(answer.clone()).unwrap_or_else(|error| panic!("{name}: {error}"));
-        keeps(answer, &serde_json::to_value(read).unwrap(), name);
+            serde_json::from_value(response.clone()).unwrap_or_else(|error| panic!("{name}: {error}"));
+        keeps(response, &serde_json::to_value(read).unwrap(), name);
     }
 }
 
@@ -39,21 +40,21 @@ fn keeps(released: &Value, now: &Value, path: &str) {
 }
 
 #[test]
-fn answers_of_the_first_release_are_read_and_their_fields_stay() {
-    let answers: Value = serde_json::from_str(include_str!("released.json")).unwrap();
-    check::<Health>(&answers, "Health");
-    check::<KeyMap>(&answers, "KeyMap");
-    check::<StoreLoss>(&answers, "StoreLoss");
-    check::<Why>(&answers, "Why");
-    check::<MuteList>(&answers, "MuteList");
-    check::<MemberList>(&answers, "MemberList");
-    check::<StoreList>(&answers, "StoreList");
-    check::<OperatorList>(&answers, "OperatorList");
-    check::<Stats>(&answers, "Stats");
-    check::<View>(&answers, "View");
-    check::<ApiError>(&answers, "ApiError");
-    check::<ConfigView>(&answers, "ConfigView");
-    for code in answers["codes"].as_array().unwrap() {
+fn responses_of_the_first_release_are_read_and_their_fields_stay() {
+    let responses: Value = serde_json::from_str(include_str!("released.json")).unwrap();
+    check::<Health>(&responses, "Health");
+    check::<KeyMap>(&responses, "KeyMap");
+    check::<StoreLoss>(&responses, "StoreLoss");
+    check::<Why>(&responses, "Why");
+    check::<MuteList>(&responses, "MuteList");
+    check::<MemberList>(&responses, "MemberList");
+    check::<StoreList>(&responses, "StoreList");
+    check::<OperatorList>(&responses, "OperatorList");
+    check::<Stats>(&responses, "Stats");
+    check::<View>(&responses, "View");
+    check::<ApiError>(&responses, "ApiError");
+    check::<ConfigView>(&responses, "ConfigView");
+    for code in responses["codes"].as_array().unwrap() {
         let known = Code::ALL.iter().any(|known| known.word() == code);
         assert!(known, "{code}");
     }

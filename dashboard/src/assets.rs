@@ -1,9 +1,10 @@
-//! The files of the web page. They are embedded in the program and compressed on first use. Their URLs are `assets/HASH/PATH`,
-//! with one hash of all files. So modules can import each other by relative paths, and never get a module of another
-//! version. The content of such a URL never changes, so browsers can cache it for ever.
+//! The files of the web page. They are embedded in the program and compressed on first use. Their URLs are
+//! `assets/HASH/PATH`, with one hash of all files. So modules can import each other by relative paths, and
+//! never get a module of another version. The content of such a URL never changes, so browsers can cache it
+//! for ever.
 //!
-//! Debug builds read the files from the directory instead, and check for changes whenever the page is loaded. So editing
-//! and reloading is enough.
+//! Debug builds read the files from the directory instead, and check for changes whenever the page is loaded.
+//! So editing and reloading is enough.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -27,8 +27,8 @@ pub fn text(text: &str) -> String {
     out
 }
 
-/// Replaces the markers `{{name}}` of a template in one pass, so that markers inside values are not replaced. The
-/// values must already be HTML. Unknown markers stay in the text, where a test finds them.
+/// Replaces the markers `{{name}}` of a template in one pass, so that markers inside values are not replaced.
+/// The values must already be HTML. Unknown markers stay in the text, where a test finds them.
 pub fn fill(template: &str, values: &[(&str, &str)]) -> String {
     let mut out = String::with_capacity(template.len() + 1_024);
     let mut rest = template;

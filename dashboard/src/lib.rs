@@ -1,8 +1,8 @@
 //! The web page of PD: its files, its HTML, and the encoding of its data.
 //!
-//! The data comes through the trait [`Source`], so this crate depends on neither the server nor the planner. It works
-//! on one thread of its own, with limited numbers of requests, on immutable snapshots. So a page can never delay
-//! timestamps or heartbeats.
+//! The data comes through the trait [`Source`], so this crate depends on neither the server nor the planner.
+//! It works on one thread of its own, with limited numbers of requests, on immutable snapshots. So a page can
+//! never delay timestamps or heartbeats.
 
 mod assets;
 #[doc(hidden)]

@@ -1,5 +1,5 @@
-//! The page as HTML from the server. It already has the health status with its checks, and the figures. So they are
-//! visible before any script runs, and without scripts too. Then the scripts take over.
+//! The page as HTML from the server. It already has the health status with its checks, and the figures. So
+//! they are visible before any script runs, and without scripts too. Then the scripts take over.
 
 use std::fmt::Write;
 
@@ -16,8 +16,8 @@ use crate::time_text;
 
 /// Most problems in the server's HTML, and most checks of each. Scripts show longer lists.
 const ENTRIES_MAX: usize = 10;
-/// Most addresses of members that the page may contact. A group usually has up to five members with one or two
-/// addresses each.
+/// Most addresses of members that the page may contact. A group usually has up to five members with one or
+/// two addresses each.
 const ORIGINS_MAX: usize = 16;
 /// The word for Regions without a majority, which are more than at risk.
 const UNAVAILABLE: &str = "unavailable";
@@ -70,8 +70,8 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
     response
 }
 
-/// The content security policy of the page. It allows requests to the other members, because the page continues with
-/// one of them if its own member fails.
+/// The content security policy of the page. It allows requests to the other members, because the page
+/// continues with one of them if its own member fails.
 fn policy(members: &MemberList) -> Option<HeaderValue> {
     let urls = members.rows.iter().flat_map(|row| &row.client_urls);
     let origins: Vec<String> = urls.filter_map(|url| origin(url)).take(ORIGINS_MAX).collect();
@@ -79,8 +79,8 @@ fn policy(members: &MemberList) -> Option<HeaderValue> {
     HeaderValue::from_str(&response::POLICY.replace("connect-src 'self'", asked.trim_end())).ok()
 }
 
-/// The origin of a URL for the policy. A policy cannot name IPv6 addresses. Anything else that is not a plain host is
-/// left out too, so that a URL cannot add rules of its own to the policy.
+/// The origin of a URL for the policy. A policy cannot name IPv6 addresses. Anything else that is not a plain
+/// host is left out too, so that a URL cannot add rules of its own to the policy.
 fn origin(url: &str) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
     let (scheme, authority) = (uri.scheme_str()?, uri.authority()?.as_str());

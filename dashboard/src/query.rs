@@ -1,4 +1,5 @@
-//! Query parameters. Each one must be known, appear once and have the right type. The error names the parameter.
+//! Query parameters. Each one must be known, appear once and have the right type. The error names the
+//! parameter.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

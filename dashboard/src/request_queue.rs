@@ -1,5 +1,5 @@
-//! Transfers requests from the server's tasks to the dashboard's own thread, once they have a permit. A request that is
-//! slow or panics there affects no other.
+//! Transfers requests from the server's tasks to the dashboard's own thread, once they have a permit. A
+//! request that is slow or panics there affects no other.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -42,8 +42,9 @@ impl RequestQueue {
         Self { runtime, panics, shed, process_tag, requests, panic_word }
     }
 
-    /// Waits for `permit`, and holds it while `work` runs on the dashboard's thread. The server provides the permit, because
-    /// it knows the limits and the client's role. The log names the `route`, since the path itself can contain a user's key.
+    /// Waits for `permit`, and holds it while `work` runs on the dashboard's thread. The server provides the
+    /// permit, because it knows the limits and the client's role. The log names the `route`, since the path
+    /// itself can contain a user's key.
     pub async fn run(
         &self,
         route: &str,
@@ -107,7 +108,8 @@ impl RequestQueue {
     }
 }
 
-/// Aborts the request when nobody waits for it any more, because a client that disconnected needs no response.
+/// Aborts the request when nobody waits for it any more, because a client that disconnected needs no
+/// response.
 struct Task(JoinHandle<Response<Body>>);
 
 impl Drop for Task {

@@ -14,8 +14,8 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use serde::Serialize;
 
-/// The content security policy of our pages. They may load only from their own server. Users choose keys, labels and
-/// addresses, and none of these may ever run as code.
+/// The content security policy of our pages. They may load only from their own server. Users choose keys,
+/// labels and addresses, and none of these may ever run as code.
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src \
                           'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                           require-trusted-types-for 'script'";
@@ -28,8 +28,8 @@ const COMPRESS_MIN: usize = 1_400;
 pub const HASH_HEADER: HeaderName = HeaderName::from_static("pd-dashboard-hash");
 pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
-/// Adds the headers that every response of the dashboard has. Keeps an existing policy, because the page that browses the
-/// API has one of its own.
+/// Adds the headers that every response of the dashboard has. Keeps an existing policy, because the page that
+/// browses the API has one of its own.
 pub fn secure(headers: &mut HeaderMap) {
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(HeaderValue::from_static(POLICY));
     let fixed = [
@@ -95,8 +95,8 @@ pub fn takes_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// A response with text that was created for this request. It is compressed if the client accepts that and it is long
-/// enough.
+/// A response with text that was created for this request. It is compressed if the client accepts that and it
+/// is long enough.
 pub fn text(kind: &'static str, body: Vec<u8>, gzip: bool) -> Response<Body> {
     if !gzip || body.len() < COMPRESS_MIN || body.len() > BYTES_MAX {
         return with_type(StatusCode::OK, kind, body);

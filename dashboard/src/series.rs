@@ -1,5 +1,5 @@
-//! The last hour of each figure, with one value every 10 s. Every member keeps it, so that the page of a new leader has
-//! it too.
+//! The last hour of each figure, with one value every 10 s. Every member keeps it, so that the page of a new
+//! leader has it too.
 
 use std::collections::{BTreeMap, VecDeque};
 

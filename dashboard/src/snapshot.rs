@@ -1,5 +1,5 @@
-//! One immutable state of all data that the page shows. All requests read the newest snapshot, and none waits for
-//! another.
+//! One immutable state of all data that the page shows. All requests read the newest snapshot, and none waits
+//! for another.
 
 use std::sync::Arc;
 
@@ -27,8 +27,8 @@ pub struct Snapshot {
     pub cluster: Option<Cluster>,
     /// The figures with their time series.
     pub stats: Option<Stats>,
-    /// The last revision in which the time series got new values, or the first figures arrived. A stream sends the time
-    /// series only if its last event is older than this.
+    /// The last revision in which the time series got new values, or the first figures arrived. A stream
+    /// sends the time series only if its last event is older than this.
     pub series_revision: u64,
     pub(crate) store_table: Arc<Table>,
     pub(crate) operator_table: Arc<Table>,
@@ -92,8 +92,8 @@ impl Snapshot {
         }
     }
 
-    /// The snapshot after one more read. If the read lacks some data, the previous data stays, with its old time.
-    /// `sampled` says whether the time series got new values.
+    /// The snapshot after one more read. If the read lacks some data, the previous data stays, with its old
+    /// time. `sampled` says whether the time series got new values.
     pub fn after(&self, read: SourceView, series: &Series, sampled: bool) -> Self {
         let revision = self.revision + 1;
         let is_first = self.stats.is_none() && read.view.is_some();
@@ -139,8 +139,8 @@ impl Snapshot {
             && self.operator_table.reaches_back_to(revision)
     }
 
-    /// Writes the data of a topic as one line of JSON: the changes after `since`, or everything. Returns false if
-    /// nothing is known.
+    /// Writes the data of a topic as one line of JSON: the changes after `since`, or everything. Returns
+    /// false if nothing is known.
     pub fn write(&self, topic: Topic, since: Option<u64>, out: &mut String) -> bool {
         match topic {
             Topic::Health => write_object(self.health.as_ref(), out),
@@ -157,8 +157,8 @@ impl Snapshot {
         }
     }
 
-    /// Writes the rows that changed after `since`, and what `rates` returns. Writes all rows if the client has none
-    /// yet.
+    /// Writes the rows that changed after `since`, and what `rates` returns. Writes all rows if the client
+    /// has none yet.
     fn write_rows(
         &self,
         table: &Table,

@@ -1,5 +1,5 @@
-//! Reads the server's data and publishes it as snapshots. It does so once per second while a page is open, and
-//! otherwise every 10 s for the time series.
+//! Reads the server's data and publishes it as snapshots. It does so once per second while a page is open,
+//! and otherwise every 10 s for the time series.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -18,8 +18,8 @@ use crate::store_series::{self, StoreSeries};
 
 /// Shortest time between two reads. Streams therefore send at most one change per second.
 pub const INTERVAL: Duration = Duration::from_secs(1);
-/// Shortest time between two reads after an urgent change, such as a new leader. So the page also shows states that
-/// last less than a second.
+/// Shortest time between two reads after an urgent change, such as a new leader. So the page also shows
+/// states that last less than a second.
 const URGENT_INTERVAL: Duration = Duration::from_millis(500);
 /// Largest age of a snapshot that serves a request without another read.
 const FRESH: Duration = Duration::from_millis(1_500);
@@ -85,7 +85,8 @@ impl SnapshotPoller {
         self.newest.borrow().clone()
     }
 
-    /// Subscribes a stream to new snapshots. The data is read every second until the returned guard is dropped.
+    /// Subscribes a stream to new snapshots. The data is read every second until the returned guard is
+    /// dropped.
     pub fn follow(self: &Arc<Self>) -> (watch::Receiver<Arc<Snapshot>>, WatchGuard) {
         self.streams.fetch_add(1, Relaxed);
         self.read_requested.notify_one();
@@ -147,8 +148,8 @@ impl SnapshotPoller {
         }
     }
 
-    /// Reads the data once and publishes it as a snapshot. Returns false if the read failed. The last snapshot then
-    /// stays.
+    /// Reads the data once and publishes it as a snapshot. Returns false if the read failed. The last
+    /// snapshot then stays.
     async fn read(
         &self,
         source: &Arc<dyn Source>,
@@ -180,7 +181,8 @@ impl SnapshotPoller {
             series.sample(read.view.as_ref().map_or(&[][..], |view| &view.figures));
         }
         let next = self.newest.borrow().after(read, series, sampled.figures);
-        // A sample for the charts does not count, so the first request after a pause sees the changes just before it.
+        // A sample for the charts does not count, so the first request after a pause sees the changes just
+        // before it.
         if depth == Depth::Rows && self.is_watched() {
             *self.last_full_read.lock() = Some(began);
         }

@@ -13,12 +13,13 @@ pub enum Depth {
     Rows,
 }
 
-/// The server's side of the interface. The futures run on the dashboard's own thread. Each must end within about a
-/// second, and nothing else in the server may wait for them.
+/// The server's side of the interface. The futures run on the dashboard's own thread. Each must end within
+/// about a second, and nothing else in the server may wait for them.
 pub trait Source: Send + Sync + 'static {
     fn own(&self) -> MemberRow;
 
-    /// This member's data about the cluster while it leads. `None` if it does not lead, or cannot respond at the moment.
+    /// This member's data about the cluster while it leads. `None` if it does not lead, or cannot respond at
+    /// the moment.
     fn lead_view(&self, depth: Depth) -> BoxFuture<'static, Option<View>>;
 
     /// Reads all data, from this member and from others.

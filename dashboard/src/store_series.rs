@@ -1,5 +1,5 @@
-//! The last hour of each store's load, disk and Regions, with one value every 30 s. Every member keeps it in memory, which
-//! takes about 4 MB for 1,000 stores.
+//! The last hour of each store's load, disk and Regions, with one value every 30 s. Every member keeps it in
+//! memory, which takes about 4 MB for 1,000 stores.
 
 use std::collections::VecDeque;
 

@@ -1,8 +1,8 @@
 //! Server-sent events: first all data, then only changes, at most once per second.
 //!
-//! Nothing is buffered for a slow client. Its next events are created when there is room for them, from the newest
-//! snapshot and the revision that was last sent. A client that does not read for 5 s gets the event `resync` and then
-//! all data again.
+//! Nothing is buffered for a slow client. Its next events are created when there is room for them, from the
+//! newest snapshot and the revision that was last sent. A client that does not read for 5 s gets the event
+//! `resync` and then all data again.
 
 use std::convert::Infallible;
 use std::fmt::Write;
@@ -140,7 +140,8 @@ struct Pump {
     process_tag: u64,
     /// Everything up to this revision was sent.
     sent: Option<u64>,
-    /// The server no longer knows what data the client has. The next event is `resync`: the client must drop its data.
+    /// The server no longer knows what data the client has. The next event is `resync`: the client must drop
+    /// its data.
     forgotten: bool,
     pace: StreamTimeouts,
 }
@@ -202,8 +203,8 @@ impl Pump {
         for topic in &self.topics {
             data.clear();
             if snapshot.write(*topic, self.sent, &mut data) {
-                // Only the last event has the ID. If the connection breaks before it, the client reconnects with the
-                // previous ID and gets all these events again.
+                // Only the last event has the ID. If the connection breaks before it, the client reconnects
+                // with the previous ID and gets all these events again.
                 let _ = write!(text, "event: {}\ndata: {data}\n\n", topic.name());
             }
         }

@@ -160,7 +160,8 @@ async fn a_stream_whose_client_stops_reading_is_closed() {
         false,
         StreamTimeouts { gone: Duration::from_millis(30), ..QUICK },
     );
-    // The client reads the first comment. The second one waits in the channel, and there is no room for the third.
+    // The client reads the first comment. The second one waits in the channel, and there is no room for the
+    // third.
     assert!(tap.out.recv().await.is_some());
     while !tap.out.is_closed() && tap.out.sender_strong_count() > 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;

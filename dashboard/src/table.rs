@@ -1,5 +1,5 @@
-//! The rows of a topic, each with the revision of its last change. A stream can therefore send only the changes since
-//! any revision.
+//! The rows of a topic, each with the revision of its last change. A stream can therefore send only the
+//! changes since any revision.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -49,14 +49,14 @@ impl Table {
         revision >= self.forgotten_until
     }
 
-    /// Whether anything was known about the rows at `revision`. If not, a client that is at this revision needs all
-    /// rows.
+    /// Whether anything was known about the rows at `revision`. If not, a client that is at this revision
+    /// needs all rows.
     pub fn was_known_at(&self, revision: u64) -> bool {
         self.first_update.is_some_and(|first| first <= revision)
     }
 
-    /// Writes the changed rows and the IDs of removed rows since `revision`, as members of a JSON object. `None` writes
-    /// all rows.
+    /// Writes the changed rows and the IDs of removed rows since `revision`, as members of a JSON object.
+    /// `None` writes all rows.
     pub fn write_since(&self, revision: Option<u64>, out: &mut String) {
         let since = revision.unwrap_or(0);
         out.push_str("\"rows\":[");

@@ -1,6 +1,7 @@
 //! Formats times and numbers for people.
 
-/// Formats a time. Within 18 hours of `now_ms` the result is `12:03:07 UTC`, otherwise `2026-11-24 12:03 UTC`.
+/// Formats a time. Within 18 hours of `now_ms` the result is `12:03:07 UTC`, otherwise
+/// `2026-11-24 12:03 UTC`.
 pub fn moment(at_ms: u64, now_ms: u64) -> String {
     let seconds = at_ms / 1_000;
     let (h, m, s) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
@@ -56,8 +57,8 @@ fn bytes(mut value: f64) -> String {
 
 /// Year, month and day for a number of days since 1970-01-01.
 fn civil(days: u64) -> (u64, u64, u64) {
-    // Counts in years that start in March, so that the leap day is the last day, and in eras of 400 such years since
-    // 0000-03-01.
+    // Counts in years that start in March, so that the leap day is the last day, and in eras of 400 such
+    // years since 0000-03-01.
     let shifted = days + 719_468;
     let (era, of_era) = (shifted / 146_097, shifted % 146_097);
     let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;

@@ -1,5 +1,6 @@
-//! Generates `ui/types.d.ts`, the types of the responses that the page reads. They come from the schemas of the model, so
-//! the page's type checker finds every field that was added, removed or changed. `make generate` writes the file again.
+//! Generates `ui/types.d.ts`, the types of the responses that the page reads. They come from the schemas of
+//! the model, so the page's type checker finds every field that was added, removed or changed.
+//! `make generate` writes the file again.
 
 use std::path::Path;
 
@@ -13,7 +14,7 @@ use api::{
 use serde_json::{Map, Value};
 use utoipa::OpenApi;
 
-const HEAD: &str = "// The answers of the v2 API as the page reads them, made from the server's types: `make generate`.\n// `null` is \"not known\", which is never the same as 0.\n";
+const HEAD: &str = "// The responses of the v2 API as the page reads them, made from the server's types: `make generate`.\n// `null` is \"not known\", which is never the same as 0.\n";
 
 /// Fields that are missing if they have no value. All other fields are always there, and may be `null`.
 const LEFT_OUT: [(&str, &str); 16] = [

@@ -8,8 +8,8 @@
 //! | ciphertext | as many as the plain text |
 //! | tag | 16 |
 //!
-//! The data key of a period is derived from the secret with HKDF-SHA256. So keys rotate without being stored, and a wrong clock
-//! cannot lose one.
+//! The data key of a period is derived from the secret with HKDF-SHA256. So keys rotate without being stored,
+//! and a wrong clock cannot lose one.
 
 mod frames;
 
@@ -55,7 +55,8 @@ struct Keys {
     secrets: Vec<Secret>,
     period_s: u64,
     derived: RwLock<BTreeMap<KeyName, Arc<LessSafeKey>>>,
-    /// A nonce is these random bytes plus a counter, so that none repeats in a process, and hardly ever in two.
+    /// A nonce is these random bytes plus a counter, so that none repeats in a process, and hardly ever in
+    /// two.
     first_nonce: u128,
     used_nonces: AtomicU64,
 }
@@ -69,7 +70,8 @@ impl Secret {
 }
 
 impl Cipher {
-    /// Encrypts with the last secret and a new data key in each `period`, and decrypts with any of the secrets.
+    /// Encrypts with the last secret and a new data key in each `period`, and decrypts with any of the
+    /// secrets.
     ///
     /// # Errors
     /// The system has no source of randomness.
@@ -102,7 +104,8 @@ impl Cipher {
         self.keys.is_some()
     }
 
-    /// The record as it is to be stored. `place` says where, such as its key, and is needed again to decrypt it.
+    /// The record as it is to be stored. `place` says where, such as its key, and is needed again to decrypt
+    /// it.
     #[must_use]
     pub fn encrypt<'a>(&self, place: &[u8], plain: &'a [u8]) -> Cow<'a, [u8]> {
         match self.keys.as_ref().filter(|_| self.is_on) {

@@ -8,7 +8,8 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::space::is_full;
 
-/// Exit code of a program that fails. A signal would look like a bug in the program, and would write a core dump.
+/// Exit code of a program that fails. A signal would look like a bug in the program, and would write a core
+/// dump.
 const EXIT_CODE: i32 = 1;
 
 /// Whether the process or the system may open no more files.
@@ -18,7 +19,8 @@ pub fn lacks_descriptors(error: &io::Error) -> bool {
 
 /// Reports the failed disk and ends the process.
 ///
-/// A process that went on could acknowledge data that it does not have. The cluster replaces the lost replica.
+/// A process that went on could acknowledge data that it does not have. The cluster replaces the lost
+/// replica.
 pub fn end_process(path: &Path, what: &str, error: &io::Error) -> ! {
     if lacks_descriptors(error) {
         tracing::error!(

@@ -17,66 +17,70 @@ pub fn sync(file: &File, path: &Path) {
     }
 }
 
-/// Makes sure that later reads of a file return what the disk holds, or ends the process. Call this before relying on a
-/// file that an earlier process wrote.
+/// Makes sure that later reads of a file return what the disk holds, or ends the process. Call this before
+/// relying on a file that an earlier process wrote.
 ///
-/// The page cache can hold data that the disk lacks: data that a process wrote just before it was killed, and data that
-/// could not be written. After a failed sync, Linux does not try again, but still shows the data to readers.
+/// The page cache can hold data that the disk lacks: data that a process wrote just before it was killed, and
+/// data that could not be written. After a failed sync, Linux does not try again, but still shows the data to
+/// readers.
 pub fn drop_page_cache(file: &File, path: &Path) {
     sync(file, path);
     // The kernel may ignore this. A file system in memory has no disk to read from.
     let _ = fadvise(file, 0, None, Advice::DontNeed);
 }
 
-/// Makes the names in a folder durable: files that were created, renamed or removed. Ends the process if that fails.
+/// Makes the names in a directory durable: files that were created, renamed or removed. Ends the process if
+/// that fails.
 ///
 /// # Errors
-/// The folder cannot be opened.
-pub fn sync_folder(folder: &Path) -> io::Result<()> {
-    match File::open(folder)?.sync_all() {
+/// The directory cannot be opened.
+pub fn sync_directory(directory: &Path) -> io::Result<()> {
+    match File::open(directory)?.sync_all() {
         Ok(()) => Ok(()),
-        // Some network file systems cannot sync folders.
+        // Some network file systems cannot sync directories.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
-        Err(error) => end_process(folder, "sync", &error),
+        Err(error) => end_process(directory, "sync", &error),
     }
 }
 
-/// Makes an existing folder and the names in it durable. Call this before relying on a folder from an earlier process,
-/// because that process may have been killed between a change and its sync.
+/// Makes an existing directory and the names in it durable. Call this before relying on a directory from an
+/// earlier process, because that process may have been killed between a change and its sync.
 ///
 /// # Errors
-/// The folder cannot be opened.
-pub fn sync_existing_folder(path: &Path) -> io::Result<()> {
-    sync_folder(path)?;
+/// The directory cannot be opened.
+pub fn sync_existing_directory(path: &Path) -> io::Result<()> {
+    sync_directory(path)?;
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        // Errors are ignored: the process may not be allowed to read the parent folder, or another disk may have it.
-        let _ = File::open(parent).and_then(|folder| folder.sync_all());
+        // Errors are ignored: the process may not be allowed to read the parent directory, or another disk
+        // may have it.
+        let _ = File::open(parent).and_then(|directory| directory.sync_all());
     }
     Ok(())
 }
 
-/// Creates a folder and its missing parents, so that they survive a power cut.
+/// Creates a directory and its missing parents, so that they survive a power cut.
 ///
 /// # Errors
-/// One of the folders cannot be created.
-pub fn create_folder(path: &Path) -> io::Result<()> {
+/// One of the directories cannot be created.
+pub fn create_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     // The parent of a relative path with one name is the empty path.
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    create_folder(parent)?;
+    create_directory(parent)?;
     match fs::create_dir(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists || !path.is_dir() => Err(error),
-        Ok(()) | Err(_) => sync_folder(parent),
+        Ok(()) | Err(_) => sync_directory(parent),
     }
 }
 
-/// Lets only its owner use a folder. Call this only for a folder that certainly belongs to this program.
+/// Lets only its owner use a directory. Call this only for a directory that certainly belongs to this
+/// program.
 ///
 /// # Errors
-/// Another user owns the folder, as with some volumes of Kubernetes. The folder then stays as it is, because this
-/// process may have access to it only through the permissions of its group or of all users.
+/// Another user owns the directory, as with some volumes of Kubernetes. The directory then stays as it is,
+/// because this process may have access to it only through the permissions of its group or of all users.
 pub fn make_private(path: &Path) -> io::Result<()> {
     let found = fs::metadata(path)?;
     let mut rights = found.permissions();
@@ -101,7 +105,7 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     file.write_all(content)?;
     sync(&file, &draft);
     fs::rename(&draft, path)?;
-    sync_folder(path.parent().unwrap_or(Path::new(".")))
+    sync_directory(path.parent().unwrap_or(Path::new(".")))
 }
 
 #[cfg(test)]
@@ -113,20 +117,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_is_created_with_those_above_it() {
+    fn a_directory_is_created_with_those_above_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b/c");
-        create_folder(&path).unwrap();
-        create_folder(&path).unwrap();
+        create_directory(&path).unwrap();
+        create_directory(&path).unwrap();
         assert!(path.is_dir());
         fs::write(path.join("file"), "").unwrap();
-        assert!(create_folder(&path.join("file/d")).is_err());
-        assert!(create_folder(Path::new(".")).is_ok());
-        assert!(sync_existing_folder(&path).is_ok() && sync_existing_folder(&path.join("none")).is_err());
+        assert!(create_directory(&path.join("file/d")).is_err());
+        assert!(create_directory(Path::new(".")).is_ok());
+        assert!(
+            sync_existing_directory(&path).is_ok() && sync_existing_directory(&path.join("none")).is_err()
+        );
     }
 
     #[test]
-    fn only_the_owner_uses_a_private_folder() {
+    fn only_the_owner_uses_a_private_directory() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
         fs::create_dir(&path).unwrap();

@@ -1,10 +1,10 @@
 //! Maps of format 1, which were sled databases.
 //!
-//! sled does not sync its files below `blobs/`, which hold large values. It also moves old data and writes over the
-//! former place before the new place is synced. So a power cut could lose acknowledged data.
+//! sled does not sync its files below `blobs/`, which hold large values. It also moves old data and writes
+//! over the former place before the new place is synced. So a power cut could lose acknowledged data.
 //!
-//! sled writes even to a database that is only read. So the old files are copied first. Otherwise, a power cut could
-//! damage them before the new map is durable.
+//! sled writes even to a database that is only read. So the old files are copied first. Otherwise, a power
+//! cut could damage them before the new map is durable.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -16,44 +16,44 @@ use rustix::fs::statvfs;
 use crate::space::{Free, ROOM_FROM};
 use crate::{Batch, Map};
 
-/// Names in the folder of a sled database. Other files of sled have names that begin with `snap.`.
+/// Names in the directory of a sled database. Other files of sled have names that begin with `snap.`.
 const FILES: [&str; 3] = ["db", "conf", "blobs"];
-/// Folder for a copy of these files. sled opens only this copy.
+/// Directory for a copy of these files. sled opens only this copy.
 const COPY: &str = "format-1.copy";
 /// Cache of sled, in bytes. Its own default is 1 GB.
 const CACHE_BYTES: u64 = 128 << 20;
 /// Size of a batch of entries that are copied into the new map, in bytes.
 const BATCH_BYTES: usize = 4 << 20;
-/// Free bytes that are needed for each byte of the old files: one for their copy, and two for the new map, whose pages
-/// can be half empty.
+/// Free bytes that are needed for each byte of the old files: one for their copy, and two for the new map,
+/// whose pages can be half empty.
 const BYTES_PER_OLD_BYTE: u64 = 3;
 
-pub(crate) fn is_in(folder: &Path) -> bool {
-    folder.join("db").exists()
+pub(crate) fn is_in(directory: &Path) -> bool {
+    directory.join("db").exists()
 }
 
-/// Checks that there is room to copy the sled database in `folder`, if there is one.
-pub(crate) fn check_room(folder: &Path) -> io::Result<()> {
-    if !is_in(folder) {
+/// Checks that there is room to copy the sled database in `directory`, if there is one.
+pub(crate) fn check_room(directory: &Path) -> io::Result<()> {
+    if !is_in(directory) {
         return Ok(());
     }
-    let needed = size_of_files(folder)?.saturating_mul(BYTES_PER_OLD_BYTE).saturating_add(ROOM_FROM.bytes);
-    let free = Free::of(&statvfs(folder)?).bytes;
+    let needed = size_of_files(directory)?.saturating_mul(BYTES_PER_OLD_BYTE).saturating_add(ROOM_FROM.bytes);
+    let free = Free::of(&statvfs(directory)?).bytes;
     if free >= needed {
         return Ok(());
     }
-    let (folder, needed_mib, free_mib) = (folder.display(), needed.div_ceil(1 << 20), free >> 20);
+    let (directory, needed_mib, free_mib) = (directory.display(), needed.div_ceil(1 << 20), free >> 20);
     let reason = format!(
-        "the data in {folder} has an older format. Copying it into the current one needs {needed_mib} MiB of \
+        "the data in {directory} has an older format. Copying it into the current one needs {needed_mib} MiB of \
          free disk space, but only {free_mib} MiB are free. Nothing was changed, so make room on the disk \
          and restart"
     );
     Err(io::Error::new(io::ErrorKind::StorageFull, reason))
 }
 
-fn size_of_files(folder: &Path) -> io::Result<u64> {
+fn size_of_files(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if !is_of_sled(&entry.file_name().to_string_lossy()) {
             continue;
@@ -69,20 +69,20 @@ fn size_of_files(folder: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Copies the entries of the sled database in `folder` into `map`, if there is one.
-pub(crate) fn copy(folder: &Path, map: &Map) -> io::Result<()> {
-    if !is_in(folder) {
+/// Copies the entries of the sled database in `directory` into `map`, if there is one.
+pub(crate) fn copy(directory: &Path, map: &Map) -> io::Result<()> {
+    if !is_in(directory) {
         return Ok(());
     }
-    tracing::info!(folder = %folder.display(), "copying data of an older format into the current one");
-    let aside = folder.join(COPY);
+    tracing::info!(directory = %directory.display(), "copying data of an older format into the current one");
+    let aside = directory.join(COPY);
     remove_copy(&aside)?;
-    let copied = copy_files(folder, &aside).and_then(|()| copy_entries(&aside, map));
+    let copied = copy_files(directory, &aside).and_then(|()| copy_entries(&aside, map));
     // The files are removed after an error, too, because the next start needs the room.
     let removed = remove_copy(&aside);
     let keys = copied?;
     removed?;
-    tracing::info!(folder = %folder.display(), keys, "copied the data into the current format");
+    tracing::info!(directory = %directory.display(), keys, "copied the data into the current format");
     Ok(())
 }
 
@@ -149,11 +149,11 @@ fn is_of_sled(name: &str) -> bool {
 }
 
 /// Removes the files that [`copy`] has read. Called once the new map is durable.
-pub(crate) fn remove(folder: &Path) -> io::Result<()> {
-    if !is_in(folder) {
+pub(crate) fn remove(directory: &Path) -> io::Result<()> {
+    if !is_in(directory) {
         return Ok(());
     }
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
@@ -167,5 +167,5 @@ pub(crate) fn remove(folder: &Path) -> io::Result<()> {
             fs::remove_file(entry.path())?;
         }
     }
-    fs::remove_file(folder.join("db"))
+    fs::remove_file(directory.join("db"))
 }

@@ -1,7 +1,8 @@
 //! Durable storage for `raft-core`, `pd-server` and `store`, independent of what their files contain.
 //!
-//! - [`sync`] and [`sync_folder`] make files durable. The process exits if a sync fails, because Linux drops the data that
-//!   it could not write and reports success next time. [`drop_page_cache`] keeps the next start from trusting such data.
+//! - [`sync`] and [`sync_directory`] make files durable. The process exits if a sync fails, because Linux
+//!   drops the data that it could not write and reports success next time. [`drop_page_cache`] keeps the next
+//!   start from trusting such data.
 //! - [`Space`] keeps a process alive on a full disk by making writes wait for free space.
 //! - [`Map`] is an ordered map of bytes that stays consistent after a power cut.
 //! - [`Cipher`] encrypts records and files.
@@ -17,7 +18,7 @@ mod threshold;
 pub use cipher::{Cipher, FrameReader, FrameWriter, Secret};
 pub use failure::{end_process, lacks_descriptors};
 pub use file::{
-    create_folder, drop_page_cache, make_private, replace, sync, sync_existing_folder, sync_folder,
+    create_directory, drop_page_cache, make_private, replace, sync, sync_directory, sync_existing_directory,
 };
 pub use map::{Batch, Check, Entries, Entry, Map, View};
 pub use space::{Free, Full, Space};

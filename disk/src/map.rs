@@ -1,17 +1,19 @@
 //! An ordered map of bytes on disk.
 //!
-//! | file in the map's folder | content |
+//! | file in the map's directory | content |
 //! |---|---|
 //! | `map.redb` | redb database with the table `map`. A checksum follows each value |
 //! | `map.redb.draft` | left by a process that ended while it created the map. The next start removes it |
 //!
-//! The checksum is the CRC-32 of key and value, in 4 bytes (little-endian). A map whose values are encrypted also has the empty
-//! table `encrypted`. Keys are never encrypted, because the map is ordered by them.
+//! The checksum is the CRC-32 of key and value, in 4 bytes (little-endian). A map whose values are encrypted
+//! also has the empty table `encrypted`. Keys are never encrypted, because the map is ordered by them.
 //!
-//! A write is atomic, and visible at once. It is durable after the next [`Map::sync`]. After a power cut, the map has
-//! the state of one moment at or after the last sync. Callers can repeat the lost writes from a Raft log.
+//! A write is atomic, and visible at once. It is durable after the next [`Map::sync`]. After a power cut, the
+//! map has the state of one moment at or after the last sync. Callers can repeat the lost writes from a Raft
+//! log.
 //!
-//! Recent writes stay in memory, and go into the table together. A commit of redb costs as much as dozens of small writes.
+//! Recent writes stay in memory, and go into the table together. A commit of redb costs as much as dozens of
+//! small writes.
 
 mod view;
 
@@ -30,15 +32,17 @@ use redb::{BackendError, Builder, Database, Durability, ReadableDatabase, Storag
 pub use view::{Entries, Entry, View};
 
 use self::view::RecentWrites;
-use crate::{Cipher, Space, Threshold, create_folder, drop_page_cache, end_process, format_1, sync_folder};
+use crate::{
+    Cipher, Space, Threshold, create_directory, drop_page_cache, end_process, format_1, sync_directory,
+};
 
 const TABLE: TableDefinition<'_, &'static [u8], &'static [u8]> = TableDefinition::new("map");
 const ENCRYPTED: TableDefinition<'_, &'static [u8], &'static [u8]> = TableDefinition::new("encrypted");
 const FILE: &str = "map.redb";
 const DRAFT: &str = "map.redb.draft";
 
-/// After this many written bytes, a write is synced even if the caller has not asked for it. redb reuses the space of
-/// old pages only after a sync. Until then, it keeps them in memory or writes them to the disk.
+/// After this many written bytes, a write is synced even if the caller has not asked for it. redb reuses the
+/// space of old pages only after a sync. Until then, it keeps them in memory or writes them to the disk.
 const UNSYNCED_BYTES_MAX: Threshold =
     Threshold { name: "unsynced state bytes", usual: 64 << 20, smallest: 8 << 10 };
 
@@ -54,8 +58,8 @@ const REWRITE_CACHE_BYTES: usize = 16 << 20;
 /// When a map is compared with its checksums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// The whole map when it is opened, and each value when it is read. Opening reads the whole file, so this is for
-    /// small maps.
+    /// The whole map when it is opened, and each value when it is read. Opening reads the whole file, so this
+    /// is for small maps.
     AtOpen,
     /// Each value when it is read.
     OnRead,
@@ -109,33 +113,33 @@ impl Batch {
 }
 
 impl Map {
-    /// Opens the map in `folder`, or creates it there. The entries of a map of format 1 (a sled database) are copied
-    /// into the new map first.
+    /// Opens the map in `directory`, or creates it there. The entries of a map of format 1 (a sled database)
+    /// are copied into the new map first.
     ///
     /// # Errors
-    /// Another process has the map open, its files are damaged, or the folder cannot be written.
-    pub fn open(folder: &Path, cache_bytes: usize, check: Check, space: &Arc<Space>) -> io::Result<Self> {
-        let path = folder.join(FILE);
-        space.write(folder, || create_folder(folder))?;
+    /// Another process has the map open, its files are damaged, or the directory cannot be written.
+    pub fn open(directory: &Path, cache_bytes: usize, check: Check, space: &Arc<Space>) -> io::Result<Self> {
+        let path = directory.join(FILE);
+        space.write(directory, || create_directory(directory))?;
         if !path.exists() {
-            let space = if format_1::is_in(folder) { &Space::for_a_copy(space.cipher()) } else { space };
-            Self::make(folder, cache_bytes, space, |made| format_1::copy(folder, made))?;
+            let space = if format_1::is_in(directory) { &Space::for_a_copy(space.cipher()) } else { space };
+            Self::make(directory, cache_bytes, space, |made| format_1::copy(directory, made))?;
         }
-        // This also runs after a start that was killed here. The old files may be removed only once the new name is
-        // durable.
-        sync_folder(folder)?;
-        format_1::remove(folder)?;
+        // This also runs after a start that was killed here. The old files may be removed only once the new
+        // name is durable.
+        sync_directory(directory)?;
+        format_1::remove(directory)?;
         Self::open_file(path, cache_bytes, check, space)
     }
 
-    /// Replaces the map in `folder`, if there is one, by a copy that this cipher has written.
+    /// Replaces the map in `directory`, if there is one, by a copy that this cipher has written.
     ///
     /// # Errors
     /// The map cannot be read, or the disk has no room for the copy. The map then stays as it was.
-    pub fn rewrite(folder: &Path, cipher: &Cipher) -> io::Result<()> {
-        let (path, space) = (folder.join(FILE), Space::for_a_copy(cipher));
+    pub fn rewrite(directory: &Path, cipher: &Cipher) -> io::Result<()> {
+        let (path, space) = (directory.join(FILE), Space::for_a_copy(cipher));
         if !path.exists() {
-            return remove_draft(folder);
+            return remove_draft(directory);
         }
         let copy = |made: &Map| {
             let old = Self::open_file(path, REWRITE_CACHE_BYTES, Check::AtOpen, &space)?;
@@ -145,34 +149,36 @@ impl Map {
                 })
             })
         };
-        Self::make(folder, REWRITE_CACHE_BYTES, &space, copy)?;
-        sync_folder(folder)
+        Self::make(directory, REWRITE_CACHE_BYTES, &space, copy)?;
+        sync_directory(directory)
     }
 
-    /// Checks that the disk has room for [`Map::open`] to copy a map of format 1, if there is one in `folder`.
+    /// Checks that the disk has room for [`Map::open`] to copy a map of format 1, if there is one in
+    /// `directory`.
     ///
     /// # Errors
-    /// There is too little room, or the folder cannot be read. Nothing was changed.
-    pub fn check_upgrade(folder: &Path) -> io::Result<()> {
-        format_1::check_room(folder)
+    /// There is too little room, or the directory cannot be read. Nothing was changed.
+    pub fn check_upgrade(directory: &Path) -> io::Result<()> {
+        format_1::check_room(directory)
     }
 
-    /// Creates and fills the map under another name first, so that a power cut never leaves half a map under the final one.
+    /// Creates and fills the map under another name first, so that a power cut never leaves half a map under
+    /// the final one.
     fn make(
-        folder: &Path,
+        directory: &Path,
         cache_bytes: usize,
         space: &Arc<Space>,
         fill: impl FnOnce(&Map) -> io::Result<()>,
     ) -> io::Result<()> {
-        let draft = folder.join(DRAFT);
-        remove_draft(folder)?;
+        let draft = directory.join(DRAFT);
+        remove_draft(directory)?;
         let made = Self::open_file(draft.clone(), cache_bytes, Check::OnRead, space);
         if let Err(error) = made.and_then(|made| fill(&made).and_then(|()| made.sync())) {
             // The next start needs the room.
             let _ = fs::remove_file(&draft);
             return Err(error);
         }
-        space.write(folder, || fs::rename(&draft, folder.join(FILE)))
+        space.write(directory, || fs::rename(&draft, directory.join(FILE)))
     }
 
     fn open_file(path: PathBuf, cache_bytes: usize, check: Check, space: &Arc<Space>) -> io::Result<Self> {
@@ -204,7 +210,8 @@ impl Map {
         if needed > RECENT_BYTES_MAX.get() {
             self.commit(batch.writes.iter().map(|(key, value)| (&key[..], value.as_deref())), false)?;
         } else {
-            // Copies, because a value may be a small part of a large message, which would stay in memory as a whole.
+            // Copies, because a value may be a small part of a large message, which would stay in memory as a
+            // whole.
             let copy = |(key, value): (Vec<u8>, Option<Bytes>)| {
                 (Bytes::from(key), value.as_deref().map(Bytes::copy_from_slice))
             };
@@ -274,7 +281,8 @@ impl Map {
 
     /// The map as it is now. Later writes do not change the view.
     pub fn view(&self) -> io::Result<View> {
-        // While the lock is held, the table can gain only these recent writes. Without any, it can gain whole batches.
+        // While the lock is held, the table can gain only these recent writes. Without any, it can gain whole
+        // batches.
         let locked = self.recent.read();
         let (transaction, recent) = (self.db.begin_read().map_err(failed)?, Arc::clone(&locked));
         drop(locked);
@@ -299,8 +307,8 @@ impl Drop for Map {
     }
 }
 
-fn remove_draft(folder: &Path) -> io::Result<()> {
-    match fs::remove_file(folder.join(DRAFT)) {
+fn remove_draft(directory: &Path) -> io::Result<()> {
+    match fs::remove_file(directory.join(DRAFT)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     }
@@ -349,7 +357,8 @@ fn failed(error: impl Into<redb::Error>) -> io::Error {
     }
 }
 
-/// The map's file. Its writes wait for room on a full disk, because redb refuses all work after one failed write.
+/// The map's file. Its writes wait for room on a full disk, because redb refuses all work after one failed
+/// write.
 #[derive(Debug)]
 struct WaitingFile {
     file: FileBackend,

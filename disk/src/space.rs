@@ -1,9 +1,10 @@
-//! Free disk space. A process notices that its disk is full while it can still write. Writes that find no room wait,
-//! and the process does not end.
+//! Free disk space. A process notices that its disk is full while it can still write. Writes that find no
+//! room wait, and the process does not end.
 //!
-//! The folder has a file `reserve`, which takes up [`RESERVE_BYTES`]. When the disk is full, the process truncates this
-//! file and uses its space. So it has time to give up leadership, and the log of an idle member can continue for hours.
-//! When this space is used up, too, writes wait. Once there is room again, the reserve is filled again.
+//! The directory has a file `reserve`, which takes up [`RESERVE_BYTES`]. When the disk is full, the process
+//! truncates this file and uses its space. So it has time to give up leadership, and the log of an idle
+//! member can continue for hours. When this space is used up, too, writes wait. Once there is room again, the
+//! reserve is filled again.
 //!
 //! A disk without free inodes also counts as full. No file can be created there, although bytes are free.
 
@@ -24,19 +25,19 @@ use crate::Cipher;
 const RESERVE_BYTES: u64 = 32 << 20;
 /// With less free space than this, the disk counts as full.
 const FULL_BELOW: Free = Free { bytes: 16 << 20, files: 16 };
-/// With this much free space, the reserve is filled again. The space that remains is above [`FULL_BELOW`]. Otherwise,
-/// the state would change back and forth.
+/// With this much free space, the reserve is filled again. The space that remains is above [`FULL_BELOW`].
+/// Otherwise, the state would change back and forth.
 pub(crate) const ROOM_FROM: Free =
     Free { bytes: RESERVE_BYTES + 2 * FULL_BELOW.bytes, files: 4 * FULL_BELOW.files };
-/// Interval of the check. Even a program that writes 100 MB/s needs longer than this to fill the space below the
-/// threshold.
+/// Interval of the check. Even a program that writes 100 MB/s needs longer than this to fill the space below
+/// the threshold.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which a write that found no room is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 const RESERVE: &str = "reserve";
 
-/// The disk of one data folder: its free space, and the cipher of its files.
+/// The disk of one data directory: its free space, and the cipher of its files.
 #[derive(Debug, Default)]
 pub struct Space {
     cipher: Cipher,
@@ -51,7 +52,7 @@ pub struct Space {
 
 #[derive(Debug)]
 struct Watched {
-    folder: PathBuf,
+    directory: PathBuf,
     reserve: Mutex<File>,
 }
 
@@ -64,7 +65,7 @@ pub struct Free {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Full {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// Free space at the last check. With a quota, it can be above the threshold.
     pub free: Free,
     /// Free space that the process needs before it works normally again.
@@ -87,19 +88,23 @@ impl Free {
 }
 
 impl Space {
-    /// Watches the disk of an existing data folder, and fills the reserve there.
+    /// Watches the disk of an existing data directory, and fills the reserve there.
     ///
     /// # Errors
     /// The reserve cannot be opened, or the thread that watches the disk cannot start.
-    pub fn watch(folder: &Path) -> io::Result<Arc<Self>> {
-        Self::watch_with(folder, Cipher::default())
+    pub fn watch(directory: &Path) -> io::Result<Arc<Self>> {
+        Self::watch_with(directory, Cipher::default())
     }
 
-    /// Like [`Space::watch`], for a folder whose files may be encrypted.
-    pub fn watch_with(folder: &Path, cipher: Cipher) -> io::Result<Arc<Self>> {
-        let reserve =
-            File::options().read(true).write(true).create(true).truncate(false).open(folder.join(RESERVE))?;
-        let watched = Watched { folder: folder.to_path_buf(), reserve: Mutex::new(reserve) };
+    /// Like [`Space::watch`], for a directory whose files may be encrypted.
+    pub fn watch_with(directory: &Path, cipher: Cipher) -> io::Result<Arc<Self>> {
+        let reserve = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(directory.join(RESERVE))?;
+        let watched = Watched { directory: directory.to_path_buf(), reserve: Mutex::new(reserve) };
         let space = Arc::new(Self { cipher, watched: Some(watched), ..Self::default() });
         space.check();
         let weak = Arc::downgrade(&space);
@@ -107,7 +112,8 @@ impl Space {
         Ok(space)
     }
 
-    /// For a copy of data, whose writes must fail on a full disk, because the copy itself takes the room that they would wait for.
+    /// For a copy of data, whose writes must fail on a full disk, because the copy itself takes the room that
+    /// they would wait for.
     #[must_use]
     pub fn for_a_copy(cipher: &Cipher) -> Arc<Self> {
         Arc::new(Self { cipher: cipher.clone(), is_closed: true.into(), ..Self::default() })
@@ -124,10 +130,11 @@ impl Space {
     /// The report about a full disk. `None` if the disk has room or is not watched.
     pub fn full(&self) -> Option<Full> {
         let watched = self.watched.as_ref().filter(|_| self.is_full())?;
-        Some(Full { folder: watched.folder.clone(), free: *self.free.lock(), needed: ROOM_FROM })
+        Some(Full { directory: watched.directory.clone(), free: *self.free.lock(), needed: ROOM_FROM })
     }
 
-    /// Calls `write`, and calls it again for as long as the disk is full. So it must be possible to repeat the write.
+    /// Calls `write`, and calls it again for as long as the disk is full. So it must be possible to repeat
+    /// the write.
     ///
     /// # Errors
     /// Any error of the write, except for a full disk. After [`Space::close`], a full disk is an error, too.
@@ -137,8 +144,8 @@ impl Space {
             match write() {
                 Err(error) if is_full(&error) && !self.is_closed.load(Ordering::Relaxed) => {
                     if !std::mem::replace(&mut waits, true) {
-                        // This must happen before the reserve is released. Otherwise, the check could fill the reserve
-                        // again.
+                        // This must happen before the reserve is released. Otherwise, the check could fill
+                        // the reserve again.
                         self.waiting.fetch_add(1, Ordering::Relaxed);
                     }
                     if self.release_reserve() {
@@ -186,12 +193,12 @@ impl Space {
                 other => other.is_ok(),
             };
             if filled && self.is_full.swap(false, Ordering::Relaxed) {
-                let folder = watched.folder.display();
-                tracing::info!(%folder, free_bytes = free.bytes, free_files = free.files, "the disk has room again");
+                let directory = watched.directory.display();
+                tracing::info!(%directory, free_bytes = free.bytes, free_files = free.files, "the disk has room again");
             }
         } else if !has_reserve && !self.is_full.swap(true, Ordering::Relaxed) {
-            let folder = watched.folder.display();
-            tracing::error!(%folder, free_bytes = free.bytes, free_files = free.files, "the disk is full");
+            let directory = watched.directory.display();
+            tracing::error!(%directory, free_bytes = free.bytes, free_files = free.files, "the disk is full");
         }
     }
 
@@ -202,8 +209,8 @@ impl Space {
         let had = reserve.metadata().is_ok_and(|file| file.len() > 0) && reserve.set_len(0).is_ok();
         if had && !self.is_full.swap(true, Ordering::Relaxed) {
             let free = *self.free.lock();
-            let folder = watched.folder.display();
-            tracing::error!(%folder, free_bytes = free.bytes, free_files = free.files, "the disk is full: the reserve is in use");
+            let directory = watched.directory.display();
+            tracing::error!(%directory, free_bytes = free.bytes, free_files = free.files, "the disk is full: the reserve is in use");
         }
         had
     }

@@ -1,5 +1,5 @@
-//! Sizes and intervals at which rare work begins, such as purging log files. A simulated run is too short to reach the
-//! usual values, so it draws smaller ones. Without the feature `sim`, they are constants.
+//! Sizes and intervals at which rare work begins, such as purging log files. A simulated run is too short to
+//! reach the usual values, so it draws smaller ones. Without the feature `sim`, they are constants.
 
 /// A value that the simulation may lower.
 #[derive(Clone, Copy, Debug)]

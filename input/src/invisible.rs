@@ -14,7 +14,8 @@ impl fmt::Display for Invisible {
     }
 }
 
-/// The first invisible character of a name or path. A normal space counts only at the beginning and at the end.
+/// The first invisible character of a name or path. A normal space counts only at the beginning and at the
+/// end.
 #[must_use]
 pub fn invisible(text: &str) -> Option<Invisible> {
     let outer_space =

@@ -2,7 +2,8 @@
 
 mod values;
 
-/// TiKV stores a key in groups of this many bytes. A marker after each group says how many of them are padding.
+/// TiKV stores a key in groups of this many bytes. A marker after each group says how many of them are
+/// padding.
 const GROUP: usize = 8;
 /// Most bytes of a user's key that a text shows.
 const SHOWN_MAX: usize = 48;
@@ -71,7 +72,8 @@ impl Style<'_> {
         in_keyspace(table.keyspace, name)
     }
 
-    /// Such as `shop.orders, row 175000` or `shop.orders, index by_name at ("Ann", 7)`. The empty key is the start of the key space.
+    /// Such as `shop.orders, row 175000` or `shop.orders, index by_name at ("Ann", 7)`. The empty key is the
+    /// start of the key space.
     #[must_use]
     pub fn key(&self, key: &[u8]) -> String {
         let (keyspace, key) = decode(key);
@@ -107,7 +109,8 @@ impl Style<'_> {
                 let [since, until] = rests.map(|rest| self.in_table(table, rest));
                 match rests {
                     [_, b"_r"] => format!("{from} to the end of the indexes"),
-                    // Indexes are stored before rows. The rows come first here, so that their load is not taken for an index's.
+                    // Indexes are stored before rows. The rows come first here, so that their load is not
+                    // taken for an index's.
                     [[b'_', b'i', ..], [b'_', b'r', ..]] => {
                         format!("{}, the rows before {until}, and everything from {since}", self.table(table))
                     }
@@ -179,7 +182,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().concat()
 }
 
-/// The beginning of a key, with at most `groups` times nine bytes. An encoded key stays one, so that it still decodes.
+/// The beginning of a key, with at most `groups` times nine bytes. An encoded key stays one, so that it still
+/// decodes.
 #[must_use]
 pub fn shortened(key: &[u8], groups: usize) -> Vec<u8> {
     let length = groups * (GROUP + 1);
@@ -199,11 +203,13 @@ fn in_keyspace(keyspace: Option<u32>, text: String) -> String {
     keyspace.map(|keyspace| format!("keyspace {keyspace}, {text}")).unwrap_or(text)
 }
 
-/// Returns the keyspace, and the key that the client wrote in it. Keys of the raw API are not encoded, so they stay as they are.
+/// Returns the keyspace, and the key that the client wrote in it. Keys of the raw API are not encoded, so
+/// they stay as they are.
 fn decode(stored: &[u8]) -> (Option<u32>, Vec<u8>) {
     let Some(key) = without_groups(stored) else { return (None, stored.to_vec()) };
     match key[..] {
-        // Without keyspaces, a word can begin with the same letter. Its second letter would make a very high ID.
+        // Without keyspaces, a word can begin with the same letter. Its second letter would make a very high
+        // ID.
         [b'x' | b'r', high @ ..b' ', middle, low, ref rest @ ..] => {
             (Some(u32::from_be_bytes([0, high, middle, low])), rest.to_vec())
         }

@@ -1,8 +1,8 @@
-//! Reads what people type and save: text in the encodings that editors write, TOML with characters that chat programs
-//! insert, and words of fixed lists in any letter case.
+//! Reads what people type and save: text in the encodings that editors write, TOML with characters that chat
+//! programs insert, and words of fixed lists in any letter case.
 //!
-//! For output, it formats numbers and keys for people, generates man pages and shell completions, and keeps line breaks in untrusted
-//! text out of logs. It works only on values, so callers open the files themselves.
+//! For output, it formats numbers and keys for people, generates man pages and shell completions, and keeps
+//! line breaks in untrusted text out of logs. It works only on values, so callers open the files themselves.
 
 mod generate;
 mod invisible;

@@ -1,4 +1,5 @@
-//! Formats numbers in sentences, for the server and `pd-ctl`. `dashboard/ui/lib/format.js` has the same format.
+//! Formats numbers in sentences, for the server and `pd-ctl`. `dashboard/ui/lib/format.js` has the same
+//! format.
 
 pub fn count(number: u64, noun: &str) -> String {
     let plural = match (number, noun.strip_suffix('y')) {
@@ -22,8 +23,8 @@ pub fn grouped(number: u64) -> String {
     out
 }
 
-/// `12 s`, `1 m 23 s`, `34 m`, `2 d 4 h`: the largest unit, and the next one if the first number is below 10. Rounded
-/// down.
+/// `12 s`, `1 m 23 s`, `34 m`, `2 d 4 h`: the largest unit, and the next one if the first number is below 10.
+/// Rounded down.
 pub fn duration(ms: u64) -> String {
     const UNITS: [(u64, &str); 4] = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
     let seconds = ms / 1_000;

@@ -1,5 +1,5 @@
-//! Keeps each event on one line of a log. Texts from clients and stores could otherwise add lines of their own, or control
-//! the terminal that shows the log.
+//! Keeps each event on one line of a log. Texts from clients and stores could otherwise add lines of their
+//! own, or control the terminal that shows the log.
 
 use std::borrow::Cow;
 use std::io::{self, Write};

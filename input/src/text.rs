@@ -2,7 +2,8 @@
 
 use std::io::{self, Read};
 
-/// Largest file that is read, in bytes. A configuration with limits for thousands of stores has less than 1 MiB.
+/// Largest file that is read, in bytes. A configuration with limits for thousands of stores has less than 1
+/// MiB.
 pub const BYTES_MAX: u64 = 4 << 20;
 
 /// Why a file cannot be read as text.

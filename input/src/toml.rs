@@ -1,14 +1,14 @@
-//! TOML that has been through a chat, a word processor or an input method. Such programs insert spaces, quotes, dashes
-//! and wide letters that look right. Outside of strings and comments, TOML has only ASCII characters. So each of the
-//! others can mean only one thing.
+//! TOML that has been through a chat, a word processor or an input method. Such programs insert spaces,
+//! quotes, dashes and wide letters that look right. Outside of strings and comments, TOML has only ASCII
+//! characters. So each of the others can mean only one thing.
 
 use std::io::Read;
 
 use crate::invisible::has_no_width;
 use crate::text::{TextError, behind, read};
 
-/// Reads a TOML file, and replaces other characters by the ASCII characters that TOML needs. Strings and comments stay
-/// as they are, and so do line numbers and columns.
+/// Reads a TOML file, and replaces other characters by the ASCII characters that TOML needs. Strings and
+/// comments stay as they are, and so do line numbers and columns.
 ///
 /// # Errors
 /// The file is no text, or has a character that has no meaning at its place in TOML.
@@ -117,8 +117,8 @@ fn string(text: &str, quote: char) -> Option<usize> {
     is_long.then_some(text.len())
 }
 
-/// The content of the typographic quotes at the beginning of `text`, and the offset after them. None if it could be
-/// read in two ways.
+/// The content of the typographic quotes at the beginning of `text`, and the offset after them. None if it
+/// could be read in two ways.
 fn typographic_string(text: &str, quote: char) -> Option<(&str, usize)> {
     let mut chars = text.char_indices();
     let (_, open) = chars.next()?;

@@ -1,7 +1,7 @@
 //! Checks that no ID is given to two clients.
 //!
-//! IDs come in blocks that almost touch, so the set is stored as ranges. A new range begins only where PD gave an ID to
-//! something else (a Region or a peer), or skipped IDs at a change of leader.
+//! IDs come in blocks that almost touch, so the set is stored as ranges. A new range begins only where PD
+//! gave an ID to something else (a Region or a peer), or skipped IDs at a change of leader.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -1,5 +1,5 @@
-//! Models that say what may happen: what a power cut leaves on a disk, and which timestamps, IDs and responses of etcd's
-//! API are right. Tests with real processes and the simulation judge by the same models.
+//! Models that say what may happen: what a power cut leaves on a disk, and which timestamps, IDs and
+//! responses of etcd's API are right. Tests with real processes and the simulation judge by the same models.
 
 pub mod disk;
 pub mod etcd;

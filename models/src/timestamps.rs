@@ -1,9 +1,9 @@
-//! Checks the timestamps of all clients. No timestamp is given twice, and none is lower than or equal to one that was
-//! answered before the request was sent.
+//! Checks the timestamps of all clients. No timestamp is given twice, and none is lower than or equal to one
+//! that was served before the request was sent.
 //!
-//! The checker needs little memory. Each request remembers the highest answer at its beginning, its floor, and an
-//! answer at or below the floor is an error. So only answers above the lowest floor of the open requests can still be
-//! repeated unnoticed, and only those are kept.
+//! The checker needs little memory. Each request remembers the highest response at its beginning, its floor,
+//! and an respond at or below the floor is an error. So only responses above the lowest floor of the open
+//! requests can still be repeated unnoticed, and only those are kept.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -17,7 +17,7 @@ pub struct TimestampChecker {
 
 #[derive(Debug, Default)]
 struct ReceivedTimestamps {
-    /// The highest answer so far as a 64-bit timestamp. 0 before the first.
+    /// The highest response so far as a 64-bit timestamp. 0 before the first.
     highest: u64,
     /// Number of open requests per floor.
     open: BTreeMap<u64, u32>,
@@ -27,9 +27,9 @@ struct ReceivedTimestamps {
     fallbacks: u64,
 }
 
-/// A request that is not answered yet.
+/// A request that is not served yet.
 #[derive(Debug)]
-#[must_use = "an open question keeps answers in memory"]
+#[must_use = "an open question keeps responses in memory"]
 pub struct Question {
     floor: u64,
 }
@@ -44,12 +44,12 @@ impl TimestampChecker {
     }
 
     /// Records that the request failed.
-    pub fn no_answer(&self, question: &Question) {
+    pub fn no_response(&self, question: &Question) {
         self.lock().close(question.floor);
     }
 
     /// Records a response. Returns how many of its timestamps are wrong.
-    pub fn answer(&self, question: &Question, range: TimestampRange) -> u64 {
+    pub fn respond(&self, question: &Question, range: TimestampRange) -> u64 {
         let (first, last) = (range.first().version(), range.last.version());
         let mut received = self.lock();
         let below = if first > question.floor { 0 } else { question.floor.min(last) - first + 1 };
@@ -124,34 +124,34 @@ mod tests {
     }
 
     #[test]
-    fn rising_answers_are_fine_and_leave_nothing_behind() {
+    fn rising_responses_are_fine_and_leave_nothing_behind() {
         let checker = TimestampChecker::default();
         for ms in 1..1_000 {
             let question = checker.ask();
-            assert_eq!(checker.answer(&question, range(ms, 0, 99)), 0);
+            assert_eq!(checker.respond(&question, range(ms, 0, 99)), 0);
         }
         assert_eq!((checker.taken(), checker.fallbacks()), (99_900, 0));
         assert!(checker.lock().ranges.is_empty());
     }
 
     #[test]
-    fn open_questions_may_be_answered_in_any_order() {
+    fn open_questions_may_be_served_in_any_order() {
         let checker = TimestampChecker::default();
         let (early, late) = (checker.ask(), checker.ask());
-        assert_eq!(checker.answer(&late, range(5, 3, 4)), 0);
-        assert_eq!(checker.answer(&early, range(5, 0, 2)), 0);
+        assert_eq!(checker.respond(&late, range(5, 3, 4)), 0);
+        assert_eq!(checker.respond(&early, range(5, 0, 2)), 0);
         assert_eq!(checker.fallbacks(), 0);
     }
 
     #[test]
-    fn an_answer_below_one_known_before_the_question_went_back() {
+    fn a_response_below_one_known_before_the_question_went_back() {
         let checker = TimestampChecker::default();
         let question = checker.ask();
-        assert_eq!(checker.answer(&question, range(5, 0, 9)), 0);
+        assert_eq!(checker.respond(&question, range(5, 0, 9)), 0);
         let question = checker.ask();
-        assert_eq!(checker.answer(&question, range(5, 8, 11)), 2);
+        assert_eq!(checker.respond(&question, range(5, 8, 11)), 2);
         let question = checker.ask();
-        assert_eq!(checker.answer(&question, range(4, 0, 0)), 1);
+        assert_eq!(checker.respond(&question, range(4, 0, 0)), 1);
         assert_eq!(checker.fallbacks(), 3);
     }
 
@@ -159,8 +159,8 @@ mod tests {
     fn two_open_questions_must_not_get_the_same() {
         let checker = TimestampChecker::default();
         let (one, other) = (checker.ask(), checker.ask());
-        assert_eq!(checker.answer(&one, range(5, 0, 4)), 0);
-        assert_eq!(checker.answer(&other, range(5, 4, 6)), 1);
+        assert_eq!(checker.respond(&one, range(5, 0, 4)), 0);
+        assert_eq!(checker.respond(&other, range(5, 4, 6)), 1);
         assert_eq!(checker.fallbacks(), 1);
     }
 
@@ -170,9 +170,9 @@ mod tests {
         let slow = checker.ask();
         for ms in 1..10 {
             let question = checker.ask();
-            assert_eq!(checker.answer(&question, range(ms, 0, 0)), 0);
+            assert_eq!(checker.respond(&question, range(ms, 0, 0)), 0);
         }
-        assert_eq!(checker.answer(&slow, range(7, 0, 0)), 1);
+        assert_eq!(checker.respond(&slow, range(7, 0, 0)), 1);
         assert!(checker.lock().ranges.is_empty());
     }
 }

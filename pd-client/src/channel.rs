@@ -16,10 +16,11 @@ pub(crate) type Stub = PdClient<InterceptedService<Channel, Credentials>>;
 
 /// Interval between pings on a connection without traffic. PD's servers permit no shorter interval than 5 s.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// If a ping has no answer for this long, the connection is closed, and every call on it fails.
+/// If a ping has no response for this long, the connection is closed, and every call on it fails.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Most bytes in an answer. A scan of all Regions of a large cluster is long. PD has the same limit for requests.
-const ANSWER_BYTES_MAX: usize = 160 << 20;
+/// Most bytes in a response. A scan of all Regions of a large cluster is long. PD has the same limit for
+/// requests.
+const RESPONSE_BYTES_MAX: usize = 160 << 20;
 
 /// The open connections of one client, one per address. Discovery limits the number of addresses.
 #[derive(Debug)]
@@ -46,11 +47,11 @@ impl Channels {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let channel = open.entry(address.clone()).or_insert_with(|| self.dial(address)).clone();
         PdClient::with_interceptor(channel, self.credentials.clone())
-            .max_decoding_message_size(ANSWER_BYTES_MAX)
+            .max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Forgets the connection, so that the next use opens a new one. The connection to a stopped process stays open,
-    /// but nothing answers on it.
+    /// Forgets the connection, so that the next use opens a new one. The connection to a stopped process
+    /// stays open, but nothing responds on it.
     pub fn drop(&self, address: &Address) {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
     }

@@ -26,8 +26,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Finds the cluster behind `endpoints` and its leader. There must be 1 to 16 endpoints (`http://host:port` or
-    /// `host:port`), all of the same cluster. Tries until [`Options::call_timeout`].
+    /// Finds the cluster behind `endpoints` and its leader. There must be 1 to 16 endpoints
+    /// (`http://host:port` or `host:port`), all of the same cluster. Tries until [`Options::call_timeout`].
     pub async fn connect(endpoints: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Client> {
         Client::connect_with(endpoints, Options::default()).await
     }
@@ -64,7 +64,8 @@ impl Client {
         Client::connect_as(endpoints, options, tls, Credentials::default()).await
     }
 
-    /// Like [`Client::connect_with_tls`], as a user or with a token. Without TLS, others on the network can read them.
+    /// Like [`Client::connect_with_tls`], as a user or with a token. Without TLS, others on the network can
+    /// read them.
     pub async fn connect_as(
         endpoints: impl IntoIterator<Item = impl AsRef<str>>,
         options: Options,
@@ -112,7 +113,7 @@ impl Client {
         let run = async {
             loop {
                 match self.discovery.members().await {
-                    Ok(answer) => return Ok(answer),
+                    Ok(response) => return Ok(response),
                     Err(failure) => attempts.again(failure).await?,
                 }
             }
@@ -136,27 +137,28 @@ impl Client {
         Ok(*self.alloc_ids(1).await?.end())
     }
 
-    /// Allocates `count` consecutive IDs, at least 1. If the answer to an attempt is lost, its IDs stay unused.
+    /// Allocates `count` consecutive IDs, at least 1. If the response to an attempt is lost, its IDs stay
+    /// unused.
     pub async fn alloc_ids(&self, count: u32) -> Result<std::ops::RangeInclusive<u64>> {
         let call = "AllocID";
         let asked = count.max(1);
         let request = pdpb::AllocIdRequest { header: self.header(), count: asked };
-        let answer =
+        let response =
             self.call(call, request, |mut stub, request| async move { stub.alloc_id(request).await }).await?;
-        // The answer contains the last ID of the block. Its count is set only for blocks.
+        // The response contains the last ID of the block. Its count is set only for blocks.
         let malformed = |what: String| Error::Malformed { call, what };
-        if answer.count.max(1) != asked {
-            return Err(malformed(format!("{} ids instead of {asked}", answer.count)));
+        if response.count.max(1) != asked {
+            return Err(malformed(format!("{} ids instead of {asked}", response.count)));
         }
-        match answer.id.checked_sub(u64::from(asked) - 1) {
-            Some(first) if first > 0 => Ok(first..=answer.id),
-            Some(_) | None => Err(malformed(format!("a block of {asked} ids that ends at {}", answer.id))),
+        match response.id.checked_sub(u64::from(asked) - 1) {
+            Some(first) if first > 0 => Ok(first..=response.id),
+            Some(_) | None => Err(malformed(format!("a block of {asked} ids that ends at {}", response.id))),
         }
     }
 
-    /// Opens the stream of Region heartbeats of one store, and keeps it open to the current leader. It ends when the
-    /// [`HeartbeatEvents`] are dropped. After a change of leader, the caller must send heartbeats again, see
-    /// [`HeartbeatEvent::Opened`](crate::HeartbeatEvent::Opened).
+    /// Opens the stream of Region heartbeats of one store, and keeps it open to the current leader. It ends
+    /// when the [`HeartbeatEvents`] are dropped. After a change of leader, the caller must send heartbeats
+    /// again, see [`HeartbeatEvent::Opened`](crate::HeartbeatEvent::Opened).
     pub fn region_heartbeats(&self) -> (HeartbeatSender, HeartbeatEvents) {
         heartbeat::start(self.discovery.clone())
     }
@@ -165,7 +167,8 @@ impl Client {
         header::request_header(self.cluster_id())
     }
 
-    /// Sends a unary call to the current leader, until it is answered, refused for good, or the deadline has passed.
+    /// Sends a unary call to the current leader, until it is served, refused for good, or the deadline has
+    /// passed.
     pub(crate) async fn call<Q, T, F>(
         &self,
         call: &'static str,
@@ -194,9 +197,9 @@ impl Client {
                 let sent = send(self.discovery.stub(&lead), request.clone());
                 let outcome = tokio::select! {
                     sent = timeout(limit, sent) => match sent {
-                        Ok(Ok(answer)) => {
-                            let answer = answer.into_inner();
-                            header::check(call, self.cluster_id(), answer.header()).map(|()| answer)
+                        Ok(Ok(response)) => {
+                            let response = response.into_inner();
+                            header::check(call, self.cluster_id(), response.header()).map(|()| response)
                         }
                         Ok(Err(status)) => Err(AttemptFailure::of_status(call, name, &status)),
                         Err(_) => Err(AttemptFailure::NotLeader(format!("{name} did not respond for {limit:?}"))),
@@ -204,7 +207,7 @@ impl Client {
                     why = self.discovery.superseded(&lead, self.options.silence) => Err(AttemptFailure::NotLeader(why)),
                 };
                 let failure = match outcome {
-                    Ok(answer) => return Ok(answer),
+                    Ok(response) => return Ok(response),
                     Err(failure) => failure,
                 };
                 failed_leader = matches!(failure, AttemptFailure::NotLeader(_)).then_some(lead);

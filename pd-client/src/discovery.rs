@@ -1,4 +1,5 @@
-//! Finds the leader. All members are asked at once, and the answer is kept until a call to that leader fails.
+//! Finds the leader. All members are asked at once, and the response is kept until a call to that leader
+//! fails.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -18,12 +19,13 @@ use crate::{Credentials, Error, Options, Result};
 
 const GET_MEMBERS: &str = "GetMembers";
 
-/// A member that knows no current leader delays its answer by up to 800 ms. One that is silent for longer hangs.
+/// A member that knows no current leader delays its response by up to 800 ms. One that is silent for longer
+/// hangs.
 const ASK_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// If a member names the leader that has just failed, the others get this long to name another one.
 const WAIT_FOR_OTHER_MEMBERS: Duration = Duration::from_millis(200);
-/// Most addresses that are asked at once. A group has up to 5 members, some with two addresses, and the caller may name
-/// others.
+/// Most addresses that are asked at once. A group has up to 5 members, some with two addresses, and the
+/// caller may name others.
 pub(crate) const ADDRESSES_MAX: usize = 32;
 
 /// The leader, as the members report it.
@@ -42,7 +44,7 @@ pub struct Leader {
 pub(crate) struct KnownLeader {
     pub leader: Arc<Leader>,
     address: Address,
-    /// Rises with each round. A caller whose leader failed can thus demand a newer answer.
+    /// Rises with each round. A caller whose leader failed can thus demand a newer response.
     round: u64,
 }
 
@@ -56,13 +58,13 @@ struct LastRound {
 #[derive(Debug)]
 pub(crate) struct Discovery {
     cluster_id: u64,
-    /// Addresses from the caller. They are asked in addition to the members' own addresses, in case all of those have
-    /// changed.
+    /// Addresses from the caller. They are asked in addition to the members' own addresses, in case all of
+    /// those have changed.
     seeds: Vec<Address>,
     channels: Channels,
     view: Mutex<LastRound>,
     leader: watch::Sender<Option<Arc<Leader>>>,
-    /// Only one round runs at a time. Callers whose calls failed together share its answer.
+    /// Only one round runs at a time. Callers whose calls failed together share its response.
     asking: tokio::sync::Mutex<()>,
 }
 
@@ -82,7 +84,7 @@ impl Discovery {
         let Ok(met) = met else {
             return Err(Error::Deadline { call: GET_MEMBERS, waited: started.elapsed(), last });
         };
-        let (cluster_id, answer) = met?;
+        let (cluster_id, response) = met?;
         let discovery = Discovery {
             cluster_id,
             seeds,
@@ -91,8 +93,8 @@ impl Discovery {
             leader: watch::Sender::new(None),
             asking: tokio::sync::Mutex::new(()),
         };
-        if let Some((leader, address)) = discovery.leader_of(&answer) {
-            discovery.remember(leader, address, &answer.members);
+        if let Some((leader, address)) = discovery.leader_of(&response) {
+            discovery.remember(leader, address, &response.members);
         }
         Ok(discovery)
     }
@@ -110,8 +112,8 @@ impl Discovery {
         self.channels.stub(&lead.address)
     }
 
-    /// Returns the known leader. After a failure of `failed_leader`, returns the leader that the members name now. This
-    /// takes one round of requests at most. The caller pauses and repeats.
+    /// Returns the known leader. After a failure of `failed_leader`, returns the leader that the members name
+    /// now. This takes one round of requests at most. The caller pauses and repeats.
     pub async fn find(
         &self,
         failed_leader: Option<&KnownLeader>,
@@ -129,28 +131,28 @@ impl Discovery {
         self.ask_all(failed_leader).await
     }
 
-    /// Asks the members again, although no call has failed. Only an answer of the leader itself counts, because a
-    /// member names itself only while it serves. A member that lags behind may name an older leader for a while. If the
-    /// client moved there and back, every stream would lose its state.
+    /// Asks the members again, although no call has failed. Only a response of the leader itself counts,
+    /// because a member names itself only while it serves. A member that lags behind may name an older leader
+    /// for a while. If the client moved there and back, every stream would lose its state.
     async fn refresh(&self) {
         let _turn = self.asking.lock().await;
         let mut asked = self.ask(&self.addresses());
-        while let Some((address, answer)) = asked.next().await {
-            let Ok(answer) = self.judge(&address, answer) else { continue };
+        while let Some((address, response)) = asked.next().await {
+            let Ok(response) = self.judge(&address, response) else { continue };
             let tls = self.channels.tls();
-            let own_word = answer
+            let own_word = response
                 .leader
                 .as_ref()
                 .is_some_and(|leader| addresses_of(leader, tls).any(|at| at == address));
-            if own_word && let Some((leader, at)) = self.leader_of(&answer) {
-                self.remember(leader, at, &answer.members);
+            if own_word && let Some((leader, at)) = self.leader_of(&response) {
+                self.remember(leader, at, &response.members);
                 return;
             }
         }
     }
 
-    /// Waits until the members name another leader than `lead`, and returns the reason. The members are asked every
-    /// `interval`. If another task of this client finds a new leader, this ends at once.
+    /// Waits until the members name another leader than `lead`, and returns the reason. The members are asked
+    /// every `interval`. If another task of this client finds a new leader, this ends at once.
     pub async fn superseded(&self, lead: &KnownLeader, interval: Duration) -> String {
         let mut leader = self.leader.subscribe();
         loop {
@@ -166,13 +168,13 @@ impl Discovery {
         }
     }
 
-    /// Returns the answer to GetMembers of the member that answers first.
+    /// Returns the response to GetMembers of the member that responds first.
     pub async fn members(&self) -> std::result::Result<GetMembersResponse, AttemptFailure> {
         let mut asked = self.ask(&self.addresses());
         let mut last = String::new();
-        while let Some((address, answer)) = asked.next().await {
-            match self.judge(&address, answer) {
-                Ok(answer) => return Ok(answer),
+        while let Some((address, response)) = asked.next().await {
+            match self.judge(&address, response) {
+                Ok(response) => return Ok(response),
                 Err(AttemptFailure::NotLeader(why) | AttemptFailure::Busy(why)) => last = why,
                 Err(AttemptFailure::Final(error)) => return Err(AttemptFailure::Final(error)),
             }
@@ -185,8 +187,9 @@ impl Discovery {
         view.lead.clone().filter(|lead| failed_leader.is_none_or(|old| lead.round > old.round))
     }
 
-    /// Sends one round of requests. The first answer that names another leader than `failed_leader` decides. If there is
-    /// none, the result is `failed_leader` itself, provided that a member still names it.
+    /// Sends one round of requests. The first response that names another leader than `failed_leader`
+    /// decides. If there is none, the result is `failed_leader` itself, provided that a member still names
+    /// it.
     async fn ask_all(
         &self,
         failed_leader: Option<&KnownLeader>,
@@ -195,26 +198,26 @@ impl Discovery {
         let mut same_again: Option<(Leader, Address, Vec<Member>)> = None;
         let mut settle_by = Instant::now() + ASK_TIMEOUT;
         let mut last = "no member responds".to_string();
-        while let Ok(Some((address, answer))) = timeout_at(settle_by, asked.next()).await {
-            let answer = match self.judge(&address, answer) {
-                Ok(answer) => answer,
+        while let Ok(Some((address, response))) = timeout_at(settle_by, asked.next()).await {
+            let response = match self.judge(&address, response) {
+                Ok(response) => response,
                 Err(AttemptFailure::NotLeader(why) | AttemptFailure::Busy(why)) => {
                     last = why;
                     continue;
                 }
                 Err(AttemptFailure::Final(error)) => return Err(AttemptFailure::Final(error)),
             };
-            let Some((leader, at)) = self.leader_of(&answer) else {
+            let Some((leader, at)) = self.leader_of(&response) else {
                 last = format!("{address} knows no leader");
                 continue;
             };
             if failed_leader.is_none_or(|old| old.leader.member_id != leader.member_id) {
-                return Ok(self.remember(leader, at, &answer.members));
+                return Ok(self.remember(leader, at, &response.members));
             }
             if same_again.is_none() {
                 settle_by = settle_by.min(Instant::now() + WAIT_FOR_OTHER_MEMBERS);
             }
-            same_again = Some((leader, at, answer.members));
+            same_again = Some((leader, at, response.members));
         }
         match same_again {
             Some((leader, at, members)) => Ok(self.remember(leader, at, &members)),
@@ -242,9 +245,9 @@ impl Discovery {
         lead
     }
 
-    /// The leader that an answer names, if this client can connect to it.
-    fn leader_of(&self, answer: &GetMembersResponse) -> Option<(Leader, Address)> {
-        leader_of(answer, self.channels.tls())
+    /// The leader that a response names, if this client can connect to it.
+    fn leader_of(&self, response: &GetMembersResponse) -> Option<(Leader, Address)> {
+        leader_of(response, self.channels.tls())
     }
 
     fn addresses(&self) -> Vec<Address> {
@@ -259,13 +262,13 @@ impl Discovery {
     fn judge(
         &self,
         address: &Address,
-        answer: std::result::Result<GetMembersResponse, AttemptFailure>,
+        response: std::result::Result<GetMembersResponse, AttemptFailure>,
     ) -> std::result::Result<GetMembersResponse, AttemptFailure> {
-        let answer = answer?;
-        match header::check(GET_MEMBERS, self.cluster_id, answer.header.as_ref()) {
-            Ok(()) => Ok(answer),
-            // A bad answer of one member must not end the search. Only the ID of another cluster is an error for the
-            // whole call.
+        let response = response?;
+        match header::check(GET_MEMBERS, self.cluster_id, response.header.as_ref()) {
+            Ok(()) => Ok(response),
+            // A bad response of one member must not end the search. Only the ID of another cluster is an
+            // error for the whole call.
             Err(AttemptFailure::Final(error @ Error::WrongCluster { .. })) => {
                 Err(AttemptFailure::Final(error))
             }
@@ -292,8 +295,8 @@ fn ask_each(
             async move {
                 // The request's header is empty, because the client may not know the cluster ID yet.
                 let call = stub.get_members(GetMembersRequest::default());
-                let answer = match timeout(ASK_TIMEOUT, call).await {
-                    Ok(Ok(answer)) => Ok(answer.into_inner()),
+                let response = match timeout(ASK_TIMEOUT, call).await {
+                    Ok(Ok(response)) => Ok(response.into_inner()),
                     Ok(Err(status)) => Err(AttemptFailure::NotLeader(format!(
                         "{address}: {:?}: {}{}",
                         status.code(),
@@ -302,7 +305,7 @@ fn ask_each(
                     ))),
                     Err(_) => Err(AttemptFailure::NotLeader(format!("{address} does not respond"))),
                 };
-                (address, answer)
+                (address, response)
             }
         })
         .collect()
@@ -319,19 +322,19 @@ async fn first_meeting(
     loop {
         let mut leading = None;
         let mut asked = ask_each(channels, seeds);
-        // Wait for all answers, not only for the first. A wrong address in the list should be reported now, not at a
-        // failover.
-        while let Some((address, answer)) = asked.next().await {
-            let answer = match answer {
-                Ok(answer) => answer,
+        // Wait for all responses, not only for the first. A wrong address in the list should be reported now,
+        // not at a failover.
+        while let Some((address, response)) = asked.next().await {
+            let response = match response {
+                Ok(response) => response,
                 Err(AttemptFailure::NotLeader(why) | AttemptFailure::Busy(why)) => {
                     *last = why;
                     continue;
                 }
                 Err(AttemptFailure::Final(error)) => return Err(error),
             };
-            let id = answer.header.as_ref().map_or(0, |header| header.cluster_id);
-            if let Err(failure) = header::check(GET_MEMBERS, id, answer.header.as_ref()) {
+            let id = response.header.as_ref().map_or(0, |header| header.cluster_id);
+            if let Err(failure) = header::check(GET_MEMBERS, id, response.header.as_ref()) {
                 *last = format!("{address}: {failure:?}");
             } else if id == 0 {
                 *last = format!("{address} has no cluster id yet");
@@ -345,8 +348,8 @@ async fn first_meeting(
                         other_id: id,
                     });
                 }
-                if leader_of(&answer, channels.tls()).is_some() {
-                    leading = Some((id, answer));
+                if leader_of(&response, channels.tls()).is_some() {
+                    leading = Some((id, response));
                 } else {
                     *last = format!("{address} knows no leader");
                 }
@@ -359,8 +362,8 @@ async fn first_meeting(
     }
 }
 
-fn leader_of(answer: &GetMembersResponse, tls: &Tls) -> Option<(Leader, Address)> {
-    let member = answer.leader.as_ref().filter(|member| member.member_id != 0)?;
+fn leader_of(response: &GetMembersResponse, tls: &Tls) -> Option<(Leader, Address)> {
+    let member = response.leader.as_ref().filter(|member| member.member_id != 0)?;
     let address = addresses_of(member, tls).next()?;
     let (name, member_id) = (member.name.clone(), member.member_id);
     Some((Leader { name, member_id, address: address.to_string() }, address))

@@ -20,8 +20,9 @@ impl Address {
         Address::parse(text, tls)
     }
 
-    /// Accepts the scheme `http`, `https` or none, a host and a port, but no path. The scheme does not matter: while a group
-    /// moves from plain text to TLS, its members announce URLs that do not suit each client yet.
+    /// Accepts the scheme `http`, `https` or none, a host and a port, but no path. The scheme does not
+    /// matter: while a group moves from plain text to TLS, its members announce URLs that do not suit each
+    /// client yet.
     pub fn parse(text: &str, tls: &Tls) -> Result<Address> {
         let bad =
             |reason: &str| Error::BadEndpoint { endpoint: text.to_string(), reason: reason.to_string() };

@@ -48,17 +48,17 @@ pub enum Error {
         /// Cluster ID of `other`.
         other_id: u64,
     },
-    /// An answer came from another cluster than this client's.
+    /// A response came from another cluster than this client's.
     #[error("{call}: the response is from cluster {got}, but this client belongs to cluster {ours}")]
     WrongCluster {
         /// Name of the call.
         call: &'static str,
-        /// Cluster ID in the answer's header.
+        /// Cluster ID in the response's header.
         got: u64,
         /// Cluster ID of this client.
         ours: u64,
     },
-    /// PD refused the request with an error in the answer's header.
+    /// PD refused the request with an error in the response's header.
     #[error("{call}: {message} ({kind:?})")]
     Header {
         /// Name of the call.
@@ -90,12 +90,12 @@ pub enum Error {
         /// Why the last attempt failed.
         last: String,
     },
-    /// An answer violates the protocol.
+    /// A response violates the protocol.
     #[error("{call}: malformed response: {what}")]
     Malformed {
         /// Name of the call.
         call: &'static str,
-        /// How the answer violates the protocol.
+        /// How the response violates the protocol.
         what: String,
     },
     /// PD returned a timestamp that is not above an earlier one. Callers never receive it.
@@ -103,7 +103,7 @@ pub enum Error {
     TimestampFell {
         /// The highest timestamp that this client has received.
         previous: Timestamp,
-        /// The lowest timestamp of the new answer.
+        /// The lowest timestamp of the new response.
         got: Timestamp,
     },
     /// The client's own task has ended, because its runtime is shutting down.
@@ -112,7 +112,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The type of the error in the answer's header, if PD refused in that way.
+    /// The type of the error in the response's header, if PD refused in that way.
     pub fn header_kind(&self) -> Option<ErrorType> {
         match self {
             Error::Header { kind, .. } => Some(*kind),

@@ -1,4 +1,5 @@
-//! Fuzz targets for the parsers of `pd-ctl`, whose source files are included here. They are not part of the library's API.
+//! Fuzz targets for the parsers of `pd-ctl`, whose source files are included here. They are not part of the
+//! library's API.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! The headers of requests and answers. The header of every answer is checked.
+//! The headers of requests and responses. The header of every response is checked.
 
 use proto::pdpb::{
     AllocIdResponse, AskBatchSplitResponse, BootstrapResponse, ErrorType, GetAllKeyspacesGcStatesResponse,
@@ -10,14 +10,15 @@ use proto::pdpb::{
 use crate::Error;
 use crate::retry::{AttemptFailure, says_not_leader};
 
-/// The name of this client in every request, so that a server can distinguish callers in its log and counters.
+/// The name of this client in every request, so that a server can distinguish callers in its log and
+/// counters.
 const COMPONENT: &str = "pd-client-rs";
 
 pub(crate) fn request_header(cluster_id: u64) -> Option<RequestHeader> {
     Some(RequestHeader { cluster_id, caller_component: COMPONENT.to_string(), ..RequestHeader::default() })
 }
 
-/// Refuses an answer without a header, with an error in it, or from another cluster.
+/// Refuses a response without a header, with an error in it, or from another cluster.
 pub(crate) fn check(
     call: &'static str,
     cluster_id: u64,
@@ -50,7 +51,7 @@ pub(crate) trait ResponseWithHeader {
     fn header(&self) -> Option<&ResponseHeader>;
 }
 
-macro_rules! answers {
+macro_rules! responses {
     ($($message:ty),+ $(,)?) => {
         $(impl ResponseWithHeader for $message {
             fn header(&self) -> Option<&ResponseHeader> {
@@ -60,7 +61,7 @@ macro_rules! answers {
     };
 }
 
-answers!(
+responses!(
     AllocIdResponse,
     AskBatchSplitResponse,
     BootstrapResponse,

@@ -1,4 +1,5 @@
-//! The stream of Region heartbeats. It is open to the current leader, and reopened after every change of leader.
+//! The stream of Region heartbeats. It is open to the current leader, and reopened after every change of
+//! leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +18,19 @@ const REGION_HEARTBEAT: &str = "RegionHeartbeat";
 
 /// Most heartbeats that wait to be sent. When full, the sender waits, because PD receives them too slowly.
 const UNSENT_MAX: usize = 1_024;
-/// Most events that the caller has not read. When full, the client stops reading the stream, and PD's commands wait
-/// there.
+/// Most events that the caller has not read. When full, the client stops reading the stream, and PD's
+/// commands wait there.
 const UNREAD_MAX: usize = 256;
-/// Interval at which the members are asked for the leader while the stream is open. Silence alone proves nothing: a
-/// leader that hangs keeps the connection open, and one without commands may be silent for a minute.
+/// Interval at which the members are asked for the leader while the stream is open. Silence alone proves
+/// nothing: a leader that hangs keeps the connection open, and one without commands may be silent for a
+/// minute.
 const LEADER_CHECK: Duration = Duration::from_secs(2);
 
 /// The events of the stream, in order.
 #[derive(Debug)]
 pub enum HeartbeatEvent {
-    /// The stream is open to this leader. The leader may not know the Regions that are led here, so each of them needs
-    /// a heartbeat soon. TiKV sends them within one interval.
+    /// The stream is open to this leader. The leader may not know the Regions that are led here, so each of
+    /// them needs a heartbeat soon. TiKV sends them within one interval.
     Opened(Leader),
     /// A command or an error (`header.error`) for one Region. Keepalives are left out.
     Answer(Box<RegionHeartbeatResponse>),
@@ -42,7 +44,8 @@ pub struct HeartbeatSender {
     open: watch::Receiver<Option<mpsc::Sender<RegionHeartbeatRequest>>>,
 }
 
-/// No stream is open. The heartbeat was not sent and is not kept. Send it again after [`HeartbeatEvent::Opened`].
+/// No stream is open. The heartbeat was not sent and is not kept. Send it again after
+/// [`HeartbeatEvent::Opened`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("no heartbeat stream is open")]
 pub struct NotSent;
@@ -96,8 +99,8 @@ impl Keeper {
         while !self.sender.is_closed() {
             match self.discovery.find(failed_leader.as_ref()).await {
                 Ok(lead) => {
-                    let mut answered = false;
-                    match self.one_stream(&lead, &mut answered).await {
+                    let mut responded = false;
+                    match self.one_stream(&lead, &mut responded).await {
                         End::Unwanted => return,
                         End::Lost(why) => {
                             tracing::info!(leader = lead.leader.name, why, "heartbeat stream lost");
@@ -106,7 +109,7 @@ impl Keeper {
                             }
                         }
                     }
-                    if answered {
+                    if responded {
                         backoff.reset();
                     }
                     failed_leader = Some(lead);
@@ -122,22 +125,22 @@ impl Keeper {
         }
     }
 
-    async fn one_stream(&self, lead: &KnownLeader, answered: &mut bool) -> End {
+    async fn one_stream(&self, lead: &KnownLeader, responded: &mut bool) -> End {
         let (queue, unsent) = mpsc::channel(UNSENT_MAX);
         let cluster_id = self.discovery.cluster_id();
         let requests = ReceiverStream::new(unsent).map(move |mut heartbeat: RegionHeartbeatRequest| {
             heartbeat.header = header::request_header(cluster_id);
             heartbeat
         });
-        // The stream is made available before the server has answered, because some servers answer only after the first
-        // heartbeat.
+        // The stream is made available before the server has responded, because some servers respond only
+        // after the first heartbeat.
         self.publish.send_replace(Some(queue));
         let opened = HeartbeatEvent::Opened(Leader::clone(&lead.leader));
         let end = if self.sender.send(opened).await.is_err() {
             End::Unwanted
         } else {
             tokio::select! {
-                end = self.read(lead, requests, answered) => end,
+                end = self.read(lead, requests, responded) => end,
                 why = self.discovery.superseded(lead, LEADER_CHECK) => End::Lost(why),
                 () = self.sender.closed() => End::Unwanted,
             }
@@ -150,43 +153,43 @@ impl Keeper {
         &self,
         lead: &KnownLeader,
         requests: impl tokio_stream::Stream<Item = RegionHeartbeatRequest> + Send + 'static,
-        answered: &mut bool,
+        responded: &mut bool,
     ) -> End {
         let name = &lead.leader.name;
         let cluster_id = self.discovery.cluster_id();
         let lost =
             |status: tonic::Status| End::Lost(format!("{name}: {:?}: {}", status.code(), status.message()));
-        let mut answers = match self.discovery.stub(lead).region_heartbeat(requests).await {
-            Ok(answers) => answers.into_inner(),
+        let mut responses = match self.discovery.stub(lead).region_heartbeat(requests).await {
+            Ok(responses) => responses.into_inner(),
             Err(status) => return lost(status),
         };
         loop {
-            let answer = match answers.message().await {
-                Ok(Some(answer)) => answer,
+            let response = match responses.message().await {
+                Ok(Some(response)) => response,
                 Ok(None) => return End::Lost(format!("{name} closed the stream")),
                 Err(status) => return lost(status),
             };
-            match header::check(REGION_HEARTBEAT, cluster_id, answer.header.as_ref()) {
-                Ok(()) if is_keepalive(&answer) => {
-                    *answered = true;
+            match header::check(REGION_HEARTBEAT, cluster_id, response.header.as_ref()) {
+                Ok(()) if is_keepalive(&response) => {
+                    *responded = true;
                     continue;
                 }
                 // An error for one heartbeat names its Region. An error without a Region is about the stream.
                 Err(AttemptFailure::Final(crate::Error::Header { .. }))
-                    if answer.target_peer.is_some() || answer.region_id != 0 => {}
+                    if response.target_peer.is_some() || response.region_id != 0 => {}
                 Ok(()) => {}
                 Err(failure) => return End::Lost(format!("{name}: {failure:?}")),
             }
-            *answered = true;
-            if self.sender.send(HeartbeatEvent::Answer(Box::new(answer))).await.is_err() {
+            *responded = true;
+            if self.sender.send(HeartbeatEvent::Answer(Box::new(response))).await.is_err() {
                 return End::Unwanted;
             }
         }
     }
 }
 
-fn is_keepalive(answer: &RegionHeartbeatResponse) -> bool {
+fn is_keepalive(response: &RegionHeartbeatResponse) -> bool {
     let bare =
-        RegionHeartbeatResponse { header: answer.header.clone(), ..RegionHeartbeatResponse::default() };
-    *answer == bare
+        RegionHeartbeatResponse { header: response.header.clone(), ..RegionHeartbeatResponse::default() };
+    *response == bare
 }

@@ -1,12 +1,12 @@
 //! An async client for the placement driver (PD) of a TiKV cluster.
 //!
-//! Give [`Client::connect`] the address of any member, and the client finds the leader and follows it across failovers.
-//! Applications use it to get timestamps and IDs and to look up Regions, as `examples/quick_start.rs` shows. Stores also
-//! use it to register, send heartbeats and split Regions.
+//! Give [`Client::connect`] the address of any member, and the client finds the leader and follows it across
+//! failovers. Applications use it to get timestamps and IDs and to look up Regions, as
+//! `examples/quick_start.rs` shows. Stores also use it to register, send heartbeats and split Regions.
 //!
-//! A [`Client`] is cheap to clone, and concurrent requests for timestamps are batched on one stream. A failed call is
-//! retried with backoff until its deadline. Each attempt has its own timeout ([`Options`]), so a leader that hangs delays
-//! a call only briefly.
+//! A [`Client`] is cheap to clone, and concurrent requests for timestamps are batched on one stream. A failed
+//! call is retried with backoff until its deadline. Each attempt has its own timeout ([`Options`]), so a
+//! leader that hangs delays a call only briefly.
 
 #![warn(missing_docs)]
 

@@ -12,16 +12,16 @@ pub struct Route {
     pub region: metapb::Region,
     /// The leader, if PD knows one.
     pub leader: Option<metapb::Peer>,
-    /// Peers that have not answered their leader for a long time.
+    /// Peers that have not responded to their leader for a long time.
     pub down_peers: Vec<pdpb::PeerStats>,
     /// Peers that lag behind the log.
     pub pending_peers: Vec<metapb::Peer>,
 }
 
 impl Route {
-    fn of(answer: pdpb::GetRegionResponse) -> Option<Route> {
+    fn of(response: pdpb::GetRegionResponse) -> Option<Route> {
         let pdpb::GetRegionResponse { header: _, region, leader, down_peers, pending_peers, buckets: _ } =
-            answer;
+            response;
         Some(Route { region: region?, leader: leader.filter(|peer| peer.id != 0), down_peers, pending_peers })
     }
 }
@@ -31,37 +31,37 @@ impl Client {
     pub async fn get_region(&self, key: impl Into<Bytes>) -> Result<Option<Route>> {
         let region_key = key.into();
         let request = pdpb::GetRegionRequest { header: self.header(), region_key, need_buckets: false };
-        let answer = self
+        let response = self
             .call("GetRegion", request, |mut stub, request| async move { stub.get_region(request).await })
             .await?;
-        Ok(Route::of(answer))
+        Ok(Route::of(response))
     }
 
     /// Returns the Region to the left of the one that contains `key`, or `None` if that is the first one.
     pub async fn get_prev_region(&self, key: impl Into<Bytes>) -> Result<Option<Route>> {
         let region_key = key.into();
         let request = pdpb::GetRegionRequest { header: self.header(), region_key, need_buckets: false };
-        let answer =
+        let response =
             self.call("GetPrevRegion", request, |mut stub, request| async move {
                 stub.get_prev_region(request).await
             })
             .await?;
-        Ok(Route::of(answer))
+        Ok(Route::of(response))
     }
 
     /// Returns the Region with this ID, or `None` if PD does not know it.
     pub async fn get_region_by_id(&self, region_id: u64) -> Result<Option<Route>> {
         let request = pdpb::GetRegionByIdRequest { header: self.header(), region_id, need_buckets: false };
-        let answer = self
+        let response = self
             .call("GetRegionByID", request, |mut stub, request| async move {
                 stub.get_region_by_id(request).await
             })
             .await?;
-        Ok(Route::of(answer))
+        Ok(Route::of(response))
     }
 
-    /// Returns the Regions of `[start, end)` in order, at most `limit` (0 means all). An empty `end` means the end of
-    /// the key space.
+    /// Returns the Regions of `[start, end)` in order, at most `limit` (0 means all). An empty `end` means
+    /// the end of the key space.
     pub async fn scan_regions(
         &self,
         start: impl Into<Bytes>,
@@ -75,7 +75,7 @@ impl Client {
             limit: i32::try_from(limit).unwrap_or(i32::MAX),
             end_key: end.into(),
         };
-        let answer = self
+        let response = self
             .call(call, request, |mut stub, request| async move { stub.scan_regions(request).await })
             .await?;
         let route = |found: pdpb::Region| {
@@ -84,11 +84,12 @@ impl Client {
                 .ok_or_else(|| Error::Malformed { call, what: "an entry has no Region".to_string() })?;
             Ok(Route { region, leader: leader.filter(|peer| peer.id != 0), down_peers, pending_peers })
         };
-        answer.regions.into_iter().map(route).collect()
+        response.regions.into_iter().map(route).collect()
     }
 
-    /// Allocates the IDs for splitting `new_regions` new Regions off `region`, which must have the current epoch. Each
-    /// new Region gets an ID for itself and one for each peer, in the order of the peers in `region`.
+    /// Allocates the IDs for splitting `new_regions` new Regions off `region`, which must have the current
+    /// epoch. Each new Region gets an ID for itself and one for each peer, in the order of the peers in
+    /// `region`.
     pub async fn ask_batch_split(
         &self,
         region: metapb::Region,
@@ -103,18 +104,18 @@ impl Client {
             split_count: new_regions,
             reason: reason as i32,
         };
-        let answer = self
+        let response = self
             .call(call, request, |mut stub, request| async move { stub.ask_batch_split(request).await })
             .await?;
         let complete = |id: &pdpb::SplitId| {
             id.new_region_id != 0 && id.new_peer_ids.len() == peers && !id.new_peer_ids.contains(&0)
         };
-        if answer.ids.len() != new_regions as usize || !answer.ids.iter().all(complete) {
+        if response.ids.len() != new_regions as usize || !response.ids.iter().all(complete) {
             let what =
-                format!("ids for {} new Regions instead of {new_regions}, or incomplete", answer.ids.len());
+                format!("ids for {} new Regions instead of {new_regions}, or incomplete", response.ids.len());
             return Err(Error::Malformed { call, what });
         }
-        Ok(answer.ids)
+        Ok(response.ids)
     }
 
     /// Reports a completed split to PD. `regions` are the resulting Regions in the order of their keys.

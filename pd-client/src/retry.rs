@@ -30,8 +30,8 @@ impl AttemptFailure {
         match status.code() {
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => AttemptFailure::NotLeader(said()),
             Code::ResourceExhausted => AttemptFailure::Busy(said()),
-            // If a connection breaks during a call, the status has one of these codes, with the cause as its source. A
-            // status from the server itself has no source.
+            // If a connection breaks during a call, the status has one of these codes, with the cause as its
+            // source. A status from the server itself has no source.
             Code::Unknown | Code::Internal if std::error::Error::source(status).is_some() => {
                 AttemptFailure::NotLeader(said())
             }
@@ -57,7 +57,8 @@ impl AttemptFailure {
     }
 }
 
-/// The likely cause of a status whose text does not name it, for the end of a message. Empty if there is none.
+/// The likely cause of a status whose text does not name it, for the end of a message. Empty if there is
+/// none.
 pub(crate) fn likely_cause(status: &Status, uses_tls: bool) -> &'static str {
     match status.code() {
         Code::Cancelled if !uses_tls => {
@@ -112,9 +113,9 @@ impl Attempts {
     }
 }
 
-/// Pauses that double from 10 ms to 250 ms. Each one is shortened at random, by up to half, so that clients do not
-/// retry at the same moment. The maximum is low because a group elects a leader within a second, and a longer pause
-/// would look like an outage.
+/// Pauses that double from 10 ms to 250 ms. Each one is shortened at random, by up to half, so that clients
+/// do not retry at the same moment. The maximum is low because a group elects a leader within a second, and a
+/// longer pause would look like an outage.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     next: Duration,

@@ -9,18 +9,19 @@ impl Client {
     /// Whether the cluster has its first store and Region.
     pub async fn is_bootstrapped(&self) -> Result<bool> {
         let request = pdpb::IsBootstrappedRequest { header: self.header() };
-        let answer = self
+        let response = self
             .call("IsBootstrapped", request, |mut stub, request| async move {
                 stub.is_bootstrapped(request).await
             })
             .await?;
-        Ok(answer.bootstrapped)
+        Ok(response.bootstrapped)
     }
 
     /// Creates the cluster with its first store and Region.
     ///
-    /// The error's header kind is `AlreadyBootstrapped` if another store was first, or if an earlier attempt of this
-    /// call succeeded but its answer was lost. To find out which, compare `get_region("")` with `region`.
+    /// The error's header kind is `AlreadyBootstrapped` if another store was first, or if an earlier attempt
+    /// of this call succeeded but its response was lost. To find out which, compare `get_region("")` with
+    /// `region`.
     pub async fn bootstrap(&self, store: metapb::Store, region: metapb::Region) -> Result<()> {
         let request =
             pdpb::BootstrapRequest { header: self.header(), store: Some(store), region: Some(region) };
@@ -37,32 +38,33 @@ impl Client {
         Ok(())
     }
 
-    /// Returns a store, even a tombstone, with the statistics of its last heartbeat. For an unknown ID, the result is a
-    /// header error "... not found".
+    /// Returns a store, even a tombstone, with the statistics of its last heartbeat. For an unknown ID, the
+    /// result is a header error "... not found".
     pub async fn get_store(&self, store_id: u64) -> Result<(metapb::Store, Option<pdpb::StoreStats>)> {
         let call = "GetStore";
         let request = pdpb::GetStoreRequest { header: self.header(), store_id };
-        let answer = self
+        let response = self
             .call(call, request, |mut stub, request| async move { stub.get_store(request).await })
             .await?;
         let store =
-            answer.store.ok_or_else(|| Error::Malformed { call, what: "it has no store".to_string() })?;
-        Ok((store, answer.stats))
+            response.store.ok_or_else(|| Error::Malformed { call, what: "it has no store".to_string() })?;
+        Ok((store, response.stats))
     }
 
     /// Returns all stores. Tombstones are included only if `tombstones` is true.
     pub async fn get_all_stores(&self, tombstones: bool) -> Result<Vec<metapb::Store>> {
         let request =
             pdpb::GetAllStoresRequest { header: self.header(), exclude_tombstone_stores: !tombstones };
-        let answer =
+        let response =
             self.call("GetAllStores", request, |mut stub, request| async move {
                 stub.get_all_stores(request).await
             })
             .await?;
-        Ok(answer.stores)
+        Ok(response.stores)
     }
 
-    /// Sends a heartbeat of a store. PD answers with the cluster version and other information for the store.
+    /// Sends a heartbeat of a store. PD responds with the cluster version and other information for the
+    /// store.
     pub async fn store_heartbeat(&self, stats: pdpb::StoreStats) -> Result<pdpb::StoreHeartbeatResponse> {
         let request = pdpb::StoreHeartbeatRequest {
             header: self.header(),
@@ -75,8 +77,8 @@ impl Client {
         .await
     }
 
-    /// Sends what the peers of a store have. PD asks for it while it recovers Regions that have lost their majority. The
-    /// answer may have the next plan.
+    /// Sends what the peers of a store have. PD asks for it while it recovers Regions that have lost their
+    /// majority. The respond may have the next plan.
     pub async fn report_peers(
         &self,
         store_id: u64,
@@ -94,7 +96,8 @@ impl Client {
         .await
     }
 
-    /// Reports the traffic of Region buckets, and fills in the headers. PD keeps the reports of Regions that it knows.
+    /// Reports the traffic of Region buckets, and fills in the headers. PD keeps the reports of Regions that
+    /// it knows.
     pub async fn report_buckets(&self, mut reports: Vec<pdpb::ReportBucketsRequest>) -> Result<()> {
         reports.iter_mut().for_each(|report| report.header = self.header());
         let cluster_id = self.cluster_id();
@@ -105,7 +108,7 @@ impl Client {
                     let header = Some(pdpb::ResponseHeader { cluster_id, error: None });
                     Ok(Response::new(pdpb::ReportBucketsResponse { header }))
                 }
-                answer => answer,
+                response => response,
             }
         })
         .await?;

@@ -13,26 +13,28 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// `mi_option_purge_delay` in mimalloc's header. The Rust crate has no name for it.
 const PURGE_DELAY: mi_option_t = 15;
-/// Time after which free memory returns to the system, in ms. Updates replace pages of the Region index all the time.
-/// With the allocator's default of 1 s, each of a million Regions takes about 50 bytes more (`make bench`).
+/// Time after which free memory returns to the system, in ms. Updates replace pages of the Region index all
+/// the time. With the allocator's default of 1 s, each of a million Regions takes about 50 bytes more
+/// (`make bench`).
 const PURGE_DELAY_MS: std::ffi::c_long = 10;
 /// Shortest time between two collections of one thread.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Sets the option, unless the environment does (`MIMALLOC_PURGE_DELAY`). Call it first, before any other thread
-/// exists.
+/// Sets the option, unless the environment does (`MIMALLOC_PURGE_DELAY`). Call it first, before any other
+/// thread exists.
 pub fn set_up() {
-    // Huge pages keep memory that was given back, and a host may use them without being asked. The allocator's own option
-    // comes too late here. If this fails, the process only needs more memory.
+    // Huge pages keep memory that was given back, and a host may use them without being asked. The
+    // allocator's own option comes too late here. If this fails, the process only needs more memory.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    // SAFETY: the option is a number in a table of the allocator, which refuses unknown ones. Only a change by another
-    // thread at the same time would be unsafe, and no other thread exists yet.
+    // SAFETY: the option is a number in a table of the allocator, which refuses unknown ones. Only a change
+    // by another thread at the same time would be unsafe, and no other thread exists yet.
     unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) }
 }
 
-/// Call it when a thread of the runtime has no more work. It returns the memory that this thread has allocated and others
-/// have freed. The allocator only does that while the thread allocates. The planner's thread frees the heartbeats that the
-/// runtime has decoded, so idle threads kept 28 MB after a million heartbeats.
+/// Call it when a thread of the runtime has no more work. It returns the memory that this thread has
+/// allocated and others have freed. The allocator only does that while the thread allocates. The planner's
+/// thread frees the heartbeats that the runtime has decoded, so idle threads kept 28 MB after a million
+/// heartbeats.
 pub fn collect_when_idle() {
     thread_local!(static COLLECTED: Cell<Instant> = Cell::new(Instant::now()));
     if COLLECTED.get().elapsed() >= COLLECT_INTERVAL {
@@ -42,8 +44,8 @@ pub fn collect_when_idle() {
     }
 }
 
-/// Wakes the idle threads of the runtime regularly, so that they [collect](collect_when_idle). It must run outside of these
-/// threads, because only tasks from outside are sure to wake one.
+/// Wakes the idle threads of the runtime regularly, so that they [collect](collect_when_idle). It must run
+/// outside of these threads, because only tasks from outside are sure to wake one.
 pub async fn wake_idle_threads() -> Infallible {
     let runtime = tokio::runtime::Handle::current();
     loop {

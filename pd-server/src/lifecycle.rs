@@ -16,15 +16,16 @@ use tracing::{info, warn};
 
 use crate::server;
 
-/// Timeout of each step of a stop: first for connections to end, then for threads. It is short, because a person who
-/// stops a whole group waits for each member.
+/// Timeout of each step of a stop: first for connections to end, then for threads. It is short, because a
+/// person who stops a whole group waits for each member.
 const STOP_MAX: Duration = Duration::from_millis(500);
 
-/// How long a removed member still serves, so that the client that removed it gets its response, and clients that know
-/// only this member learn the addresses of the others.
+/// How long a removed member still serves, so that the client that removed it gets its response, and clients
+/// that know only this member learn the addresses of the others.
 const SERVE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
 
-/// This member can no longer take part in its group. The reason is a refusal or lost entries, not a confirmed removal.
+/// This member can no longer take part in its group. The reason is a refusal or lost entries, not a confirmed
+/// removal.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct MembershipEnded(String);
@@ -40,15 +41,16 @@ impl Drop for TemporaryDirectory {
     }
 }
 
-/// Runs a member until `asked_to_stop` returns the name of a signal. `started` is called once the member has joined its
-/// group. If the member ends because an operator removed it, the result is the message that says so.
+/// Runs a member until `asked_to_stop` returns the name of a signal. `started` is called once the member has
+/// joined its group. If the member ends because an operator removed it, the result is the message that says
+/// so.
 pub async fn serve(
     config: Config,
     asked_to_stop: impl Future<Output = anyhow::Result<&'static str>>,
     started: impl FnOnce(&Arc<Pd>),
 ) -> anyhow::Result<Option<String>> {
-    // Bind first, before anything is opened or written, because a busy port is the most common reason for a failed
-    // start.
+    // Bind first, before anything is opened or written, because a busy port is the most common reason for a
+    // failed start.
     let listeners = server::Listeners::bind(&config.client_urls, &config.tls).await?;
     let _temporary = config.shadow.as_ref().map(|_| TemporaryDirectory(config.data_dir.clone()));
     let mut asked_to_stop = std::pin::pin!(asked_to_stop);
@@ -99,8 +101,8 @@ pub async fn serve(
     sleep(promised).await;
     served.context("the server's task failed")??;
     match farewell {
-        // The removal was requested, so the exit code is 0. With another one, a service manager would start the process
-        // again.
+        // The removal was requested, so the exit code is 0. With another one, a service manager would start
+        // the process again.
         Some(MembershipEnd {
             text,
             reason: MembershipEndReason::Removed(RemovalSource::ByState | RemovalSource::ByLeader),

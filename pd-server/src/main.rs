@@ -18,8 +18,8 @@ use pd_server::lifecycle::{MembershipEnded, serve};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
 
-/// Exit code of a member that must not be started again unchanged, because its directory is rejected for good (EX_CONFIG of
-/// sysexits.h). A service manager can be configured not to restart after this code.
+/// Exit code of a member that must not be started again unchanged, because its directory is rejected for good
+/// (EX_CONFIG of sysexits.h). A service manager can be configured not to restart after this code.
 const EXIT_NO_RESTART: u8 = 78;
 
 fn main() -> ExitCode {
@@ -53,8 +53,8 @@ fn main() -> ExitCode {
     match logging::start(&config.log).map_err(anyhow::Error::from).and_then(|()| run(config)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
-            // Both outputs are needed: a person who starts the program reads standard error, and an operator reads the
-            // log.
+            // Both outputs are needed: a person who starts the program reads standard error, and an operator
+            // reads the log.
             error!(reason = format!("{reason:#}"), "pd-server exits with an error");
             say(&format!("{reason:#}"));
             let is_final = reason.downcast_ref::<StartError>().is_some_and(StartError::is_final);
@@ -77,7 +77,8 @@ fn print(text: &str) -> ExitCode {
     }
 }
 
-/// Prints to standard error. If that fails, for example on a full disk, the exit code still shows the failure.
+/// Prints to standard error. If that fails, for example on a full disk, the exit code still shows the
+/// failure.
 fn say(text: &str) {
     let _ = writeln!(std::io::stderr(), "pd-server: {text}");
 }

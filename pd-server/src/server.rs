@@ -1,5 +1,5 @@
-//! Puts the gRPC services and the HTTP API behind the client port. This crate is compiled again after every edit of a
-//! handler, so it uses only trait objects and boxed futures of the crates below.
+//! Puts the gRPC services and the HTTP API behind the client port. This crate is compiled again after every
+//! edit of a handler, so it uses only trait objects and boxed futures of the crates below.
 
 use std::io;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use tracing::{info, warn};
 /// How long a stopping member waits for the last lines of its audit log to be written.
 const FLUSH_LIMIT: Duration = Duration::from_millis(400);
 
-/// The sockets of the client URLs. They are bound before anything else starts, so that the process exits early if a
-/// port is in use. Cheap to clone.
+/// The sockets of the client URLs. They are bound before anything else starts, so that the process exits
+/// early if a port is in use. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Listeners {
     sockets: Vec<Arc<TcpListener>>,
@@ -61,8 +61,8 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
     Ok(())
 }
 
-/// Serves until `stop` is cancelled, while the member has not joined its group yet. Probes learn that it is alive and
-/// what it waits for, and other clients learn that it has not started.
+/// Serves until `stop` is cancelled, while the member has not joined its group yet. Probes learn that it is
+/// alive and what it waits for, and other clients learn that it has not started.
 pub async fn run_before_start(listeners: Listeners, waiting: Waiting, stop: CancellationToken) {
     let (grpc, http) = (pd_grpc::api_before_start(waiting.clone()), pd_http::api_before_start(waiting));
     Front { grpc, http, limits: Limits::new(), gate: None }

@@ -1,4 +1,5 @@
-//! Tests the log of a process. The test has its own process, because a process has only one log and one panic hook.
+//! Tests the log of a process. The test has its own process, because a process has only one log and one panic
+//! hook.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test ends where something is not as expected")]
 

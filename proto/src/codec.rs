@@ -8,8 +8,8 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
 
-/// First size of the two buffers of a call. They grow when they need to. Most messages are smaller, and tonic's 8 KiB make
-/// the allocator take pages from the system and return them all the time.
+/// First size of the two buffers of a call. They grow when they need to. Most messages are smaller, and
+/// tonic's 8 KiB make the allocator take pages from the system and return them all the time.
 const BUFFER_BYTES: usize = 1 << 10;
 /// Messages of a stream that are ready are sent together, up to this size. This is tonic's default.
 const SENT_TOGETHER_BYTES: usize = 32 << 10;
@@ -29,7 +29,8 @@ impl<M: Message + Default> Received for M {
     }
 }
 
-/// A message that its receiver decodes. A stream copies each item several times, which is expensive for a large struct.
+/// A message that its receiver decodes. A stream copies each item several times, which is expensive for a
+/// large struct.
 pub struct Undecoded<M>(Bytes, PhantomData<M>);
 
 impl<M: Message> Undecoded<M> {
@@ -44,8 +45,8 @@ impl<M> Received for Undecoded<M> {
     }
 }
 
-/// Decodes each message from one piece of memory. tonic's own codec decodes through a wrapper that checks its bounds for
-/// every field, and takes a third longer for a Region heartbeat.
+/// Decodes each message from one piece of memory. tonic's own codec decodes through a wrapper that checks its
+/// bounds for every field, and takes a third longer for a Region heartbeat.
 #[derive(Clone, Debug)]
 pub struct WholeMessageCodec<T, U>(PhantomData<(T, U)>);
 

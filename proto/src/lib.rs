@@ -1,10 +1,11 @@
-//! The wire protocol, byte-compatible with the TiKV ecosystem. The code is generated from the files under `protos/`.
+//! The wire protocol, byte-compatible with the TiKV ecosystem. The code is generated from the files under
+//! `protos/`.
 //!
 //! Messages get new fields with time, so create them with `..Default::default()`.
 //!
-//! This crate does not know what any message means. Bytes fields are [`bytes::Bytes`]. Streaming methods of the
-//! generated server traits return `tonic::codegen::BoxStream`, and a server implements only the methods it has:
-//! the others answer `Unimplemented`.
+//! This crate does not know what any message means. Bytes fields are [`bytes::Bytes`]. Streaming methods of
+//! the generated server traits return `tonic::codegen::BoxStream`, and a server implements only the methods
+//! it has: the others respond `Unimplemented`.
 
 #![allow(missing_docs, clippy::all, clippy::pedantic, reason = "generated code has its own style")]
 

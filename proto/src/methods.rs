@@ -1,5 +1,5 @@
-//! A constant for each gRPC method, such as [`pd::GetStore`]. It ties the method's path to its message types, so that a
-//! server can register handlers one by one and still have the compiler check them.
+//! A constant for each gRPC method, such as [`pd::GetStore`]. It ties the method's path to its message types,
+//! so that a server can register handlers one by one and still have the compiler check them.
 
 #![allow(non_upper_case_globals, reason = "the constants are spelled like the methods")]
 

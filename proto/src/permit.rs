@@ -2,7 +2,8 @@
 
 use crate::pdpb::Member;
 
-/// Allows the members of a tikv/pd to be replaced in place. It is stored, so fields may be added but never changed.
+/// Allows the members of a tikv/pd to be replaced in place. It is stored, so fields may be added but never
+/// changed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Permit {
     /// When it was given, in ms since 1970. This tells two switches of one cluster apart.

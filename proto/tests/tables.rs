@@ -1,5 +1,6 @@
-//! Compares the compiled descriptors with the protocol tables in `tests/data`. Both must have exactly the same rows. A
-//! changed field number or type causes no compile error, but would break every store, client and tool of the ecosystem.
+//! Compares the compiled descriptors with the protocol tables in `tests/data`. Both must have exactly the
+//! same rows. A changed field number or type causes no compile error, but would break every store, client and
+//! tool of the ecosystem.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +15,9 @@ const TABLES: [(&str, &str); 3] = [
     ("wire-debug.tsv", include_str!("data/wire-debug.tsv")),
 ];
 
-/// Packages whose messages the tables list only in part. They list two types of Raft's package. The others travel in
-/// our envelope, which no table describes. An unlisted message is allowed in these packages, but an unlisted field of a
-/// listed message is always an error.
+/// Packages whose messages the tables list only in part. They list two types of Raft's package. The others
+/// travel in our envelope, which no table describes. An unlisted message is allowed in these packages, but an
+/// unlisted field of a listed message is always an error.
 const PACKAGES_LISTED_IN_PART: [&str; 1] = ["eraftpb"];
 
 /// One row of a protocol table.
@@ -64,8 +65,8 @@ impl Row {
         }))
     }
 
-    /// The RPC, field, enum value or message that a row describes. Two different rows with the same subject contradict
-    /// each other.
+    /// The RPC, field, enum value or message that a row describes. Two different rows with the same subject
+    /// contradict each other.
     fn subject(&self) -> String {
         match self {
             Row::Rpc { service, method, .. } => format!("rpc {service}/{method}"),
@@ -215,8 +216,8 @@ fn kind_name(kind: &Kind) -> String {
     }
 }
 
-/// The package of a full name, which is the part before the first dot. No package of the protocol has a dot in its
-/// name.
+/// The package of a full name, which is the part before the first dot. No package of the protocol has a dot
+/// in its name.
 fn package_of(full_name: &str) -> &str {
     full_name.split('.').next().unwrap_or(full_name)
 }

@@ -1,5 +1,5 @@
-//! A replicated key-value store. Three members run in this process and talk to each other over gRPC on loopback. We write
-//! a key and read it, stop the leader, and read the key again from the new leader.
+//! A replicated key-value store. Three members run in this process and talk to each other over gRPC on
+//! loopback. We write a key and read it, stop the leader, and read the key again from the new leader.
 //!
 //! Run it with `cargo run -p raft-core --example replicated_kv`.
 
@@ -77,7 +77,8 @@ async fn on_leader<T>(
     for member in members.iter().cycle().take(1_000) {
         match request(member.runtime.handle()).await {
             Ok(_) => return Ok(member),
-            // After `Unknown`, the write may still be applied. Repeating it is safe because ours are idempotent.
+            // After `Unknown`, the write may still be applied. Repeating it is safe because ours are
+            // idempotent.
             Err(ProposeError::NotLeader { .. } | ProposeError::Busy(_) | ProposeError::Unknown) => {}
             Err(error) => return Err(error.into()),
         }
@@ -111,7 +112,8 @@ impl Member {
         let server =
             tokio::spawn(Server::builder().serve_with_incoming(service, TcpIncoming::from(listener)));
 
-        // All founding members bootstrap with the same voters. The `pd` presets suit one group with fast failover.
+        // All founding members bootstrap with the same voters. The `pd` presets suit one group with fast
+        // failover.
         let voters = network.addresses.keys().copied().collect();
         let start = Start::Bootstrap(ConfState { voters, ..ConfState::default() });
         let store = Store::default();
@@ -169,7 +171,8 @@ impl StateMachine for Store {
         Ok(outcomes)
     }
 
-    /// Our members never restart. If yours do, sync the state to disk here, because the log is compacted next.
+    /// Our members never restart. If yours do, sync the state to disk here, because the log is compacted
+    /// next.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! The apply thread owns the state machines. It applies committed entries in the order of the log, and reports the
-//! results to the proposers and to the Raft thread.
+//! The apply thread owns the state machines. It applies committed entries in the order of the log, and
+//! reports the results to the proposers and to the Raft thread.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -47,7 +47,7 @@ pub(crate) enum Job {
         group: u64,
         file: PathBuf,
     },
-    /// A member needs a snapshot. The answer repeats the number of the request.
+    /// A member needs a snapshot. The response repeats the number of the request.
     Snapshot {
         group: u64,
         request: u64,
@@ -121,8 +121,8 @@ impl Apply {
         }
     }
 
-    /// Applies the entries in runs. Each membership change ends a run, because the membership of the next run depends
-    /// on whether the state machine accepted the change.
+    /// Applies the entries in runs. Each membership change ends a run, because the membership of the next run
+    /// depends on whether the state machine accepted the change.
     fn apply(&mut self, group: u64, entries: Vec<Entry>, waiters: Vec<Waiter>) {
         let Some(machine) = self.groups.get_mut(&group) else { return };
         let Some(last) = entries.last() else { return };
@@ -158,8 +158,8 @@ impl Apply {
         self.inbox.push_control(Control::Installed { group, index, term, file });
     }
 
-    /// Makes the state durable first. A process that was killed may have left it unsynced. A power cut could then undo
-    /// it, and the file would be needed again.
+    /// Makes the state durable first. A process that was killed may have left it unsynced. A power cut could
+    /// then undo it, and the file would be needed again.
     fn remove_installed(&mut self, group: u64, file: &Path) {
         let Some(machine) = self.groups.get_mut(&group) else { return };
         or_end(group, "flush", machine.machine.flush());
@@ -198,7 +198,8 @@ impl Run {
     /// Adds an entry. Returns whether the run must end with it.
     fn push(&mut self, mut entry: Entry, conf_state: &ConfState) -> io::Result<bool> {
         let (index, term) = (entry.index, entry.term);
-        // The change that leaves a joint membership also has EMPTY data. Only a Normal entry without data is a no-op.
+        // The change that leaves a joint membership also has EMPTY data. Only a Normal entry without data is
+        // a no-op.
         let change = match entry.get_entry_type() {
             EntryType::EntryNormal => {
                 self.committed.push(Committed::Normal { index, term, data: entry.take_data() });
@@ -257,12 +258,13 @@ impl Machine {
         for (at, ((index, term), outcome)) in positions.into_iter().zip(outcomes).enumerate() {
             match change.take_if(|_| at == last) {
                 Some(change) => report.changes.push(self.conclude(index, term, change, outcome)),
-                None => answer(waiters, index, term, outcome.output),
+                None => respond(waiters, index, term, outcome.output),
             }
         }
     }
 
-    /// Puts the next membership into force, unless the state machine refused the change or the change is impossible.
+    /// Puts the next membership into force, unless the state machine refused the change or the change is
+    /// impossible.
     fn conclude(&mut self, index: u64, term: u64, change: Change, outcome: Outcome) -> ChangeOutcome {
         match change {
             Change::Possible { change, next } if !outcome.refused => {
@@ -283,8 +285,8 @@ fn position(committed: &Committed) -> (u64, u64) {
     }
 }
 
-/// Answers the caller that waits for this entry. A caller whose entry was overwritten gets `Unknown`.
-fn answer(
+/// Responds to the caller that waits for this entry. A caller whose entry was overwritten gets `Unknown`.
+fn respond(
     waiters: &mut std::iter::Peekable<std::vec::IntoIter<Waiter>>,
     index: u64,
     term: u64,

@@ -10,14 +10,14 @@ const PD_LOG_KEEP: Threshold = Threshold { name: "entries kept for followers", u
 /// Settings of one runtime, which has one Raft thread and one log engine.
 #[derive(Clone, Debug)]
 pub struct RuntimeConfig {
-    /// Folder of the Raft log (`log/`) and of snapshots that are being written or were received (`snap/`).
+    /// Directory of the Raft log (`log/`) and of snapshots that are being written or were received (`snap/`).
     pub dir: PathBuf,
     /// Appears in thread names and log lines.
     pub name: String,
     /// Length of one tick.
     pub tick: Duration,
-    /// Largest number of messages and proposals in the inbox. When it is full, messages are dropped and proposals are
-    /// refused as busy.
+    /// Largest number of messages and proposals in the inbox. When it is full, messages are dropped and
+    /// proposals are refused as busy.
     pub inbox: usize,
 }
 
@@ -39,7 +39,8 @@ pub struct GroupConfig {
     /// Raft ID of this member. It is never 0. The ID of a removed member is never used again.
     pub id: u64,
     /// Ticks without a leader before an election. The actual timeout is random, in `[election_tick, 2 *
-    /// election_tick)`. A group with a lease lengthens it on a slow network, and needs the same value on all members.
+    /// election_tick)`. A group with a lease lengthens it on a slow network, and needs the same value on all
+    /// members.
     pub election_tick: usize,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_tick: usize,

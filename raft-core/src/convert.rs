@@ -1,5 +1,6 @@
-//! Conversion between `proto::eraftpb` (prost), which the network and callers use, and the types of raft-rs (protobuf
-//! 2). Each field is converted on its own, so that no byte from the network ever reaches the protobuf 2 parser.
+//! Conversion between `proto::eraftpb` (prost), which the network and callers use, and the types of raft-rs
+//! (protobuf 2). Each field is converted on its own, so that no byte from the network ever reaches the
+//! protobuf 2 parser.
 
 use proto::eraftpb as wire;
 use raft::eraftpb as inner;

@@ -61,8 +61,9 @@ impl Delays {
     }
 }
 
-/// Measures for how long the disk has not kept up. It uses the clock, because ticks come late on a busy machine, so a delay
-/// that is counted in them would seem to have ended before the resignation that it causes.
+/// Measures for how long the disk has not kept up. It uses the clock, because ticks come late on a busy
+/// machine, so a delay that is counted in them would seem to have ended before the resignation that it
+/// causes.
 pub(crate) struct DiskTimer(BootTime);
 
 impl DiskTimer {

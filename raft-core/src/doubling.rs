@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Number of bucket bounds. Bounds from 62.5 us on reach 8.2 s. They include all bounds that dashboards of the TiKV
-/// ecosystem use (0.5 ms, 1 ms, 2 ms and so on).
+/// Number of bucket bounds. Bounds from 62.5 us on reach 8.2 s. They include all bounds that dashboards of
+/// the TiKV ecosystem use (0.5 ms, 1 ms, 2 ms and so on).
 const BOUNDS: usize = 18;
 
 /// Histogram of times in nanoseconds. The first bound is 62.5 us.
@@ -12,8 +12,8 @@ pub type Durations = Doubling<62_500>;
 /// Histogram of batch sizes. The first bound is 1.
 pub type Sizes = Doubling<1>;
 
-/// Counts values in buckets. The bounds are `FIRST`, twice that, and so on. One more bucket counts the values above the
-/// last bound.
+/// Counts values in buckets. The bounds are `FIRST`, twice that, and so on. One more bucket counts the values
+/// above the last bound.
 #[derive(Debug, Default)]
 pub struct Doubling<const FIRST: u64> {
     buckets: [AtomicU64; BOUNDS + 1],
@@ -41,8 +41,8 @@ impl<const FIRST: u64> Doubling<FIRST> {
         self.sum.fetch_add(value.saturating_mul(times), Relaxed);
     }
 
-    /// The counts so far. Values that are recorded during this call may be missing. `count` always agrees with the
-    /// buckets.
+    /// The counts so far. Values that are recorded during this call may be missing. `count` always agrees
+    /// with the buckets.
     pub fn tally(&self) -> Tally {
         let mut count = 0;
         let mut up_to = Vec::with_capacity(BOUNDS);

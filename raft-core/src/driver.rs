@@ -1,5 +1,6 @@
-//! The Raft thread. In each round it drains the inbox, ticks at most once, and handles the Ready of every group that
-//! has work. All groups of a round share one write. During that write, groups with a lease keep exchanging heartbeats.
+//! The Raft thread. In each round it drains the inbox, ticks at most once, and handles the Ready of every
+//! group that has work. All groups of a round share one write. During that write, groups with a lease keep
+//! exchanging heartbeats.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -37,12 +38,12 @@ pub(crate) struct Driver {
     due: Vec<u64>,
     /// Leaders that hold back proposals. They are visited in the next round.
     collecting: Vec<(u64, Collecting)>,
-    /// Destroyed groups that are still on disk, and the callers that wait for their removal. Until its log is gone, a
-    /// group cannot be created again, because it would continue its former log.
+    /// Destroyed groups that are still on disk, and the callers that wait for their removal. Until its log is
+    /// gone, a group cannot be created again, because it would continue its former log.
     ending: HashMap<u64, Vec<oneshot::Sender<Result<()>>>>,
     /// Groups of `ending` whose log is removed by this round's write.
     ended: Vec<u64>,
-    /// Callers that get an answer once this round's write is durable.
+    /// Callers that get a response once this round's write is durable.
     after_write: Vec<oneshot::Sender<Result<()>>>,
     next_tick: Instant,
     next_purge: Instant,
@@ -106,7 +107,8 @@ impl Driver {
         late
     }
 
-    /// Writes the batch of this round. Without a lease, nothing is worth the two context switches of another thread.
+    /// Writes the batch of this round. Without a lease, nothing is worth the two context switches of another
+    /// thread.
     fn write(&mut self) {
         if self.leased.is_empty() || !self.env.batch.needs_sync() {
             return self.env.log.write(&mut self.env.batch);
@@ -191,9 +193,9 @@ impl Driver {
         }
     }
 
-    /// Ticks at most once per wake-up, however late it is, and at least one whole tick after the last one. With a burst
-    /// of ticks, or two ticks close together, followers would stop honouring their leader's lease too early (rule 1,
-    /// item 1).
+    /// Ticks at most once per wake-up, however late it is, and at least one whole tick after the last one.
+    /// With a burst of ticks, or two ticks close together, followers would stop honouring their leader's
+    /// lease too early (rule 1, item 1).
     fn tick(&mut self) {
         let now = Instant::now();
         if now < self.next_tick {
@@ -407,8 +409,8 @@ impl Driver {
                 Ok(None) => {
                     let _ = done.send(Err(Error::NoGroup(id)));
                 }
-                // Only a log from an earlier run is left. A damaged log is removed, too. Otherwise, the group could
-                // never be created again.
+                // Only a log from an earlier run is left. A damaged log is removed, too. Otherwise, the group
+                // could never be created again.
                 Ok(Some(_)) | Err(_) => {
                     self.env.batch.end(id);
                     self.ending.insert(id, vec![done]);
@@ -419,8 +421,8 @@ impl Driver {
     }
 }
 
-/// Empties the snapshot folder. Two kinds of files stay: those that a log still needs for an installation, and those of
-/// groups whose log is damaged. A damaged group does not start, but the others do.
+/// Empties the snapshot directory. Two kinds of files stay: those that a log still needs for an installation,
+/// and those of groups whose log is damaged. A damaged group does not start, but the others do.
 pub(crate) fn clear_snapshots(dir: &Path, log: &crate::log::Log) -> Result<()> {
     let (mut kept, mut damaged) = (HashSet::new(), HashSet::new());
     for group in log.groups() {

@@ -1,4 +1,5 @@
-//! The resources that all groups on the Raft thread share: clock, log, transport, and queues to other threads.
+//! The resources that all groups on the Raft thread share: clock, log, transport, and queues to other
+//! threads.
 
 use std::path::PathBuf;
 use std::sync::Arc;

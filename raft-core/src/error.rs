@@ -5,12 +5,12 @@ use std::io;
 /// A failure of the runtime.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The folder cannot be used. Another process uses it, it is not writable, or its format is wrong.
+    /// The directory cannot be used. Another process uses it, it is not writable, or its format is wrong.
     #[error("Raft log directory {dir}: {reason}")]
     Folder {
-        /// Path of the folder.
+        /// Path of the directory.
         dir: String,
-        /// Why the folder cannot be used.
+        /// Why the directory cannot be used.
         reason: String,
     },
     /// A log file differs from what was written. Entries that this member acknowledged may be lost (rule 3).
@@ -24,7 +24,7 @@ pub enum Error {
         /// Offset of the damaged record, in bytes.
         offset: usize,
     },
-    /// Reading or writing the log or the snapshot folder failed.
+    /// Reading or writing the log or the snapshot directory failed.
     #[error("raft log: {0}")]
     Io(#[from] io::Error),
     /// The group exists already, or its removal is not finished.
@@ -67,7 +67,7 @@ pub enum Busy {
     /// Messages and proposals arrive faster than the Raft thread handles them.
     #[error("the inbox is full")]
     InboxFull,
-    /// Too many reads wait for their answer.
+    /// Too many reads wait for their response.
     #[error("too many reads wait")]
     ReadsFull,
     /// The state machine applies entries too slowly.
@@ -95,7 +95,8 @@ pub enum ProposeError {
         /// The current term.
         term: u64,
     },
-    /// The entry was appended, but this member lost leadership before the entry was applied. It may still be applied.
+    /// The entry was appended, but this member lost leadership before the entry was applied. It may still be
+    /// applied.
     #[error("leadership lost before it was applied; the outcome is unknown")]
     Unknown,
     /// The member is busy. Nothing was appended.

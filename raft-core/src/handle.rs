@@ -58,16 +58,17 @@ pub(crate) struct Shared {
 /// How a group starts on this member.
 #[derive(Clone, Debug)]
 pub enum Start {
-    /// With these first members of a new group. Each of them must start with the same set. If the log already has the
-    /// group, this is the same as `Restart`. That happens when a split is applied again after a crash.
+    /// With these first members of a new group. Each of them must start with the same set. If the log already
+    /// has the group, this is the same as `Restart`. That happens when a split is applied again after a
+    /// crash.
     Bootstrap(ConfState),
     /// As a peer without data. It waits for a snapshot or the log from its leader.
     Empty,
     /// From its log and its state machine on disk.
     Restart,
-    /// From its state machine only, because its log is damaged. The rest of the log is removed, so this is only for a
-    /// member that does not start otherwise. The member counts as one that has lost entries (rule 3), so it takes part
-    /// only in a group without its majority ([`Handle::lead_without`]).
+    /// From its state machine only, because its log is damaged. The rest of the log is removed, so this is
+    /// only for a member that does not start otherwise. The member counts as one that has lost entries (rule
+    /// 3), so it takes part only in a group without its majority ([`Handle::lead_without`]).
     WithoutLog,
 }
 
@@ -85,9 +86,10 @@ pub struct Applied {
 impl Runtime {
     /// Opens the log and starts the threads.
     ///
-    /// `orphan` gets the messages that no group here accepts. Either the group does not exist here, or its Raft ID
-    /// differs from the message's `to`, or it has removed the member in `from` ([`Handle::set_removed`]). The Raft
-    /// thread calls `orphan`, so it must not block. It may ask the owner to create the peer.
+    /// `orphan` gets the messages that no group here accepts. Either the group does not exist here, or its
+    /// Raft ID differs from the message's `to`, or it has removed the member in `from`
+    /// ([`Handle::set_removed`]). The Raft thread calls `orphan`, so it must not block. It may ask the owner
+    /// to create the peer.
     pub fn start(
         config: RuntimeConfig,
         transport: Arc<dyn Transport>,
@@ -106,7 +108,7 @@ impl Runtime {
         let counters = Arc::new(Counters::default());
         let (log_dir, snapshot_dir) = (config.dir.join("log"), config.dir.join("snap"));
         for dir in [&log_dir, &snapshot_dir] {
-            disk::create_folder(dir)
+            disk::create_directory(dir)
                 .map_err(|e| Error::Folder { dir: dir.display().to_string(), reason: e.to_string() })?;
         }
         let log = Log::open(&log_dir, space, counters.clone())?;
@@ -176,8 +178,8 @@ impl Runtime {
         self.log.groups()
     }
 
-    /// Whether the log of a group is empty, except perhaps for a vote. If so, this member has acknowledged no entry, or
-    /// has lost what it acknowledged (rule 3). Only the other members know which is true.
+    /// Whether the log of a group is empty, except perhaps for a vote. If so, this member has acknowledged no
+    /// entry, or has lost what it acknowledged (rule 3). Only the other members know which is true.
     ///
     /// # Errors
     /// The log of the group cannot be read.
@@ -185,7 +187,8 @@ impl Runtime {
         Ok(self.log.find(group)?.is_none_or(|found| start::unused(&found)))
     }
 
-    /// Stops after the current round, and waits for the threads. Afterwards, the log folder can be opened again.
+    /// Stops after the current round, and waits for the threads. Afterwards, the log directory can be opened
+    /// again.
     pub fn stop(self) {
         // `drop` does the work.
     }
@@ -205,8 +208,8 @@ impl Drop for Runtime {
 }
 
 impl Handle {
-    /// Creates a group. Returns once the group is on disk and runs. A state machine must not wait for this in `apply`.
-    /// To create the group of a split, it uses [`Handle::create_soon`].
+    /// Creates a group. Returns once the group is on disk and runs. A state machine must not wait for this in
+    /// `apply`. To create the group of a split, it uses [`Handle::create_soon`].
     pub async fn create(
         &self,
         group: u64,
@@ -214,33 +217,35 @@ impl Handle {
         start: Start,
         machine: Box<dyn StateMachine>,
     ) -> Result<()> {
-        let answer = self.begin(group, config, start, machine);
-        answer.await.map_err(|_| Error::Stopped)?
+        let response = self.begin(group, config, start, machine);
+        response.await.map_err(|_| Error::Stopped)?
     }
 
-    /// Like `create`, but does not wait, so that `apply` can use it. The group exists before anything is handled that
-    /// is sent later through this handle.
+    /// Like `create`, but does not wait, so that `apply` can use it. The group exists before anything is
+    /// handled that is sent later through this handle.
     pub fn create_soon(&self, group: u64, config: GroupConfig, start: Start, machine: Box<dyn StateMachine>) {
         // The Raft thread logs an error.
         drop(self.begin(group, config, start, machine));
     }
 
-    /// Ends a group and removes its log. Returns once the log is gone and the state machine is dropped. The owner
-    /// writes its tombstone before this call, and removes the data in [`StateMachine::destroyed`] (rule 14).
+    /// Ends a group and removes its log. Returns once the log is gone and the state machine is dropped. The
+    /// owner writes its tombstone before this call, and removes the data in [`StateMachine::destroyed`] (rule
+    /// 14).
     pub async fn destroy(&self, group: u64) -> Result<()> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         self.shared.inbox.push_control(Control::Destroy { group, done });
-        answer.await.map_err(|_| Error::Stopped)?
+        response.await.map_err(|_| Error::Stopped)?
     }
 
-    /// Campaigns at once, without waiting for the election timeout. This gives a Region that was split off its first
-    /// leader. Does nothing on a leader or a learner, nor in a group with a lease that has other voters.
+    /// Campaigns at once, without waiting for the election timeout. This gives a Region that was split off
+    /// its first leader. Does nothing on a leader or a learner, nor in a group with a lease that has other
+    /// voters.
     pub fn campaign(&self, group: u64) {
         self.shared.inbox.push_control(Control::Campaign { group });
     }
 
-    /// Sets the members that were removed from the group for good. Their messages go to the orphan callback instead of
-    /// raft-rs (rule 13). Replaces the former list.
+    /// Sets the members that were removed from the group for good. Their messages go to the orphan callback
+    /// instead of raft-rs (rule 13). Replaces the former list.
     pub fn set_removed(&self, group: u64, ids: Vec<u64>) {
         self.shared.inbox.push_control(Control::SetRemoved { group, ids });
     }
@@ -251,28 +256,28 @@ impl Handle {
         self.shared.inbox.push_control(Control::SetElectionTimeout { group, minimum });
     }
 
-    /// Campaigns and leads although these voters are lost for good. They do not count until a membership change has
-    /// demoted or removed them, which is the next thing to do. With an empty list, all voters count again. A member
-    /// that names only itself leads with all voters, also after it has lost entries.
+    /// Campaigns and leads although these voters are lost for good. They do not count until a membership
+    /// change has demoted or removed them, which is the next thing to do. With an empty list, all voters
+    /// count again. A member that names only itself leads with all voters, also after it has lost entries.
     ///
-    /// This breaks the guarantee that acknowledged entries survive: those that only lost voters had are gone. If a lost
-    /// voter comes back, the group may have two leaders. Choose the member with the newest entry of all that are left,
-    /// because the others do not vote for another one. Members that have lost entries (rule 3) take part again. Has no
-    /// effect in a group with a lease.
+    /// This breaks the guarantee that acknowledged entries survive: those that only lost voters had are gone.
+    /// If a lost voter comes back, the group may have two leaders. Choose the member with the newest entry of
+    /// all that are left, because the others do not vote for another one. Members that have lost entries
+    /// (rule 3) take part again. Has no effect in a group with a lease.
     pub fn lead_without(&self, group: u64, lost: Vec<u64>) {
         self.shared.inbox.push_control(Control::LeadWithout { group, lost });
     }
 
-    /// The state of a group's log on this member, for comparison with the other surviving members. `None` if the group
-    /// does not exist here.
+    /// The state of a group's log on this member, for comparison with the other surviving members. `None` if
+    /// the group does not exist here.
     pub async fn survivor_state(&self, group: u64) -> Option<SurvivorState> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         self.shared.inbox.push_control(Control::SurvivorState { group, done });
-        answer.await.ok()
+        response.await.ok()
     }
 
-    /// Proposes data, and waits until this member has applied it. With `term`, the data is appended only if this member
-    /// leads in exactly that term (rule 4).
+    /// Proposes data, and waits until this member has applied it. With `term`, the data is appended only if
+    /// this member leads in exactly that term (rule 4).
     pub async fn propose(
         &self,
         group: u64,
@@ -282,8 +287,8 @@ impl Handle {
         self.propose_payload(group, term, Payload::Data(data)).await
     }
 
-    /// Proposes a membership change, simple or joint, and waits until this member has applied it. An empty change
-    /// leaves a joint membership.
+    /// Proposes a membership change, simple or joint, and waits until this member has applied it. An empty
+    /// change leaves a joint membership.
     pub async fn propose_conf_change(
         &self,
         group: u64,
@@ -293,29 +298,31 @@ impl Handle {
         self.propose_payload(group, term, Payload::Change(change)).await
     }
 
-    /// Returns once this leader has confirmed its leadership with a quorum and has applied everything that was
-    /// committed then. A read of the state machine after that is linearizable.
+    /// Returns once this leader has confirmed its leadership with a quorum and has applied everything that
+    /// was committed then. A read of the state machine after that is linearizable.
     pub async fn read_index(&self, group: u64) -> std::result::Result<(), ProposeError> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         self.shared.inbox.push(Input::ReadIndex { group, done }).map_err(driver::refusal)?;
-        answer.await.unwrap_or(Err(ProposeError::NoGroup))
+        response.await.unwrap_or(Err(ProposeError::NoGroup))
     }
 
-    /// Transfers leadership to a voter (rule 11). Returns once that voter leads, or the reason why the transfer failed.
+    /// Transfers leadership to a voter (rule 11). Returns once that voter leads, or the reason why the
+    /// transfer failed.
     pub async fn transfer_leader(&self, group: u64, to: u64) -> std::result::Result<(), ProposeError> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         self.shared.inbox.push_control(Control::Transfer { group, to, done });
-        answer.await.unwrap_or(Err(ProposeError::NoGroup))
+        response.await.unwrap_or(Err(ProposeError::NoGroup))
     }
 
-    /// Handles a message from the network. Never blocks. If the inbox is full, the message is dropped and counted.
+    /// Handles a message from the network. Never blocks. If the inbox is full, the message is dropped and
+    /// counted.
     pub fn step(&self, envelope: Envelope) {
         self.count_dropped(Input::Message(Box::new(envelope)));
     }
 
-    /// Handles a received snapshot: its message, and the file with its data in [`Handle::snapshot_dir`]. The runtime
-    /// owns the file from now on. It checks the file against the descriptor in the message, syncs it, and removes it
-    /// once it is installed or refused.
+    /// Handles a received snapshot: its message, and the file with its data in [`Handle::snapshot_dir`]. The
+    /// runtime owns the file from now on. It checks the file against the descriptor in the message, syncs it,
+    /// and removes it once it is installed or refused.
     pub fn step_snapshot(&self, envelope: Envelope, file: PathBuf) {
         // The file threads exist as long as the runtime.
         let _ = self.shared.files.lock().send(FileJob::Check { envelope: Box::new(envelope), file });
@@ -331,27 +338,28 @@ impl Handle {
         self.count_dropped(Input::Unreachable { group, to });
     }
 
-    /// The latest status of a group. `None` if the group does not exist here. In a group with a lease, `applied` can be one
-    /// tick behind, and a change of the indexes alone wakes the receiver only after the next tick.
+    /// The latest status of a group. `None` if the group does not exist here. In a group with a lease,
+    /// `applied` can be one tick behind, and a change of the indexes alone wakes the receiver only after the
+    /// next tick.
     pub fn status(&self, group: u64) -> Option<watch::Receiver<GroupStatus>> {
         self.shared.groups.read().get(&group).map(|group| group.status.subscribe())
     }
 
-    /// The other members of a group whose disk is full, so that they should not lead. Only a leader knows them. `None` if
-    /// the group does not exist here.
+    /// The other members of a group whose disk is full, so that they should not lead. Only a leader knows
+    /// them. `None` if the group does not exist here.
     pub fn full_disks(&self, group: u64) -> Option<watch::Receiver<Vec<u64>>> {
         self.shared.groups.read().get(&group).map(|group| group.full_disks.subscribe())
     }
 
-    /// The other members of a group that report a stalled state machine ([`Handle::is_stalled`]). Only a leader knows
-    /// them, and it transfers no leadership to them.
+    /// The other members of a group that report a stalled state machine ([`Handle::is_stalled`]). Only a
+    /// leader knows them, and it transfers no leadership to them.
     pub fn stalled_members(&self, group: u64) -> Vec<u64> {
         self.shared.groups.read().get(&group).map(|group| group.stalled.lock().clone()).unwrap_or_default()
     }
 
-    /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with the tick of the PD
-    /// group, and by 5 s with that of a store. With a lease, a slow log counts too. This member then takes over no
-    /// leadership (rule 2).
+    /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with the tick
+    /// of the PD group, and by 5 s with that of a store. With a lease, a slow log counts too. This member
+    /// then takes over no leadership (rule 2).
     pub fn is_stalled(&self) -> bool {
         self.shared.apply_progress.is_stalled()
     }
@@ -382,18 +390,18 @@ impl Handle {
         &self.shared.counters
     }
 
-    /// Number of inputs that wait for the Raft thread, and the limit for it. Above the limit, proposals are refused and
-    /// messages are dropped.
+    /// Number of inputs that wait for the Raft thread, and the limit for it. Above the limit, proposals are
+    /// refused and messages are dropped.
     pub fn inbox_depth(&self) -> (usize, usize) {
         self.shared.inbox.depth()
     }
 
-    /// Folder for received snapshot files, on the same file system as the log.
+    /// Directory for received snapshot files, on the same file system as the log.
     pub fn snapshot_dir(&self) -> PathBuf {
         self.shared.snapshot_dir.clone()
     }
 
-    /// Whether the disk of the runtime's folder is full. No snapshots are received then.
+    /// Whether the disk of the runtime's directory is full. No snapshots are received then.
     pub fn disk_full(&self) -> bool {
         self.shared.space.is_full()
     }
@@ -403,8 +411,8 @@ impl Handle {
         self.shared.space.cipher().clone()
     }
 
-    /// When this member last received a message from its leader. On the leader itself, this is the current time. `None`
-    /// if the group does not exist here, or if no leader has sent a message yet.
+    /// When this member last received a message from its leader. On the leader itself, this is the current
+    /// time. `None` if the group does not exist here, or if no leader has sent a message yet.
     pub fn leader_heard(&self, group: u64) -> Option<BootTime> {
         let group = self.shared.groups.read().get(&group).cloned()?;
         if group.status.borrow().role == crate::Role::Leader {
@@ -421,7 +429,7 @@ impl Handle {
         start: Start,
         machine: Box<dyn StateMachine>,
     ) -> oneshot::Receiver<Result<()>> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         self.shared.inbox.push_control(Control::Create(Box::new(Create {
             group,
             config,
@@ -429,7 +437,7 @@ impl Handle {
             machine,
             done,
         })));
-        answer
+        response
     }
 
     async fn propose_payload(
@@ -438,11 +446,11 @@ impl Handle {
         term: Option<u64>,
         payload: Payload,
     ) -> std::result::Result<Applied, ProposeError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let proposal = Proposal { term, payload, reply };
         self.shared.inbox.push(Input::Propose { group, proposal }).map_err(driver::refusal)?;
-        // Without an answer, the runtime stopped in the meantime.
-        answer.await.unwrap_or(Err(ProposeError::Unknown))
+        // Without a response, the runtime stopped in the meantime.
+        response.await.unwrap_or(Err(ProposeError::Unknown))
     }
 
     fn count_dropped(&self, input: Input) {
@@ -452,7 +460,8 @@ impl Handle {
     }
 }
 
-/// Starts a thread whose panic ends the process. A runtime that lacks one of its threads cannot keep the rules of Raft.
+/// Starts a thread whose panic ends the process. A runtime that lacks one of its threads cannot keep the
+/// rules of Raft.
 fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
     let shown = name.clone();
     let guarded = move || {

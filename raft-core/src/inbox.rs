@@ -1,5 +1,6 @@
-//! The inbox of the Raft thread has two queues. Control calls and reports are never lost. Their number is limited,
-//! because callers wait for the answers. Messages and requests are refused when their queue is full.
+//! The inbox of the Raft thread has two queues. Control calls and reports are never lost. Their number is
+//! limited, because callers wait for the responses. Messages and requests are refused when their queue is
+//! full.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -15,12 +16,13 @@ use crate::log::MadeSnapshot;
 use crate::snapshots::ReceivedFile;
 use crate::{Applied, GroupConfig, ProposeError, Result, Start, StateMachine, SurvivorState};
 
-/// Limit for entries that wait in the inbox, in bytes. It limits the memory that a stalled Raft thread can cost.
+/// Limit for entries that wait in the inbox, in bytes. It limits the memory that a stalled Raft thread can
+/// cost.
 const MAX_WAITING_BYTES: usize = 256 << 20;
 
-/// Answers a proposal.
+/// Responds to a proposal.
 pub(crate) type Reply = oneshot::Sender<std::result::Result<Applied, ProposeError>>;
-/// Answers a request that has no output.
+/// Responds to a request that has no output.
 pub(crate) type Done = oneshot::Sender<std::result::Result<(), ProposeError>>;
 
 /// Inputs that are dropped or refused when the inbox is full.
@@ -144,8 +146,8 @@ pub(crate) enum NotTaken {
     Stopped,
 }
 
-/// What is worth waking the Raft thread for, besides messages, reads and control calls. A wake-up costs more than the round
-/// that follows it.
+/// What is worth waking the Raft thread for, besides messages, reads and control calls. A wake-up costs more
+/// than the round that follows it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
     /// Fewer proposals would only be held back.
@@ -223,11 +225,12 @@ impl Inbox {
         Ok(())
     }
 
-    /// Adds a control call. If the inbox is closed, the call is dropped, and its caller gets no answer.
+    /// Adds a control call. If the inbox is closed, the call is dropped, and its caller gets no response.
     pub fn push_control(&self, control: Control) {
         let mut queues = self.queues.lock();
         if queues.closed {
-            // `control` is dropped outside the lock, because a state machine may do anything when it is dropped.
+            // `control` is dropped outside the lock, because a state machine may do anything when it is
+            // dropped.
             drop(queues);
             return;
         }
@@ -255,8 +258,8 @@ impl Inbox {
         (std::mem::take(&mut queues.control), std::mem::take(&mut queues.inputs))
     }
 
-    /// Copies the signs of life after the first `seen` inputs, and counts all inputs as seen. Valid until the next
-    /// [`Inbox::take`].
+    /// Copies the signs of life after the first `seen` inputs, and counts all inputs as seen. Valid until the
+    /// next [`Inbox::take`].
     pub fn signs_of_life(&self, seen: &mut usize) -> Vec<Envelope> {
         let queues = self.queues.lock();
         let new = queues.inputs.iter().skip(std::mem::replace(seen, queues.inputs.len()));
@@ -366,12 +369,12 @@ mod tests {
     }
 
     #[test]
-    fn closed_it_takes_nothing_and_answers_no_one() {
+    fn closed_it_takes_nothing_and_responds_to_no_one() {
         let inbox = Inbox::new(2);
-        let (done, mut answer) = oneshot::channel();
+        let (done, mut response) = oneshot::channel();
         inbox.push_control(Control::Destroy { group: 1, done });
         inbox.close();
-        assert!(answer.try_recv().is_err());
+        assert!(response.try_recv().is_err());
         assert_eq!(inbox.push(Input::Unreachable { group: 1, to: 2 }).unwrap_err(), NotTaken::Stopped);
     }
 }

@@ -1,4 +1,4 @@
-//! The lease of a leader (rule 1): how long it may answer without asking other members.
+//! The lease of a leader (rule 1): how long it may respond without asking other members.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,8 +8,9 @@ use crate::BootTime;
 /// Term and end of the lease. The Raft thread writes them, and any thread can read them.
 #[derive(Debug, Default)]
 pub struct Lease {
-    // The writer clears `term`, writes `until_ns`, and then sets `term`. While `term` has one value, `until_ns` belongs
-    // to that term. So a reader that sees the same term before and after has a matching pair.
+    // The writer clears `term`, writes `until_ns`, and then sets `term`. While `term` has one value,
+    // `until_ns` belongs to that term. So a reader that sees the same term before and after has a matching
+    // pair.
     term: AtomicU64,
     until_ns: AtomicU64,
     /// The commit index in the leader's last messages.
@@ -21,22 +22,24 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// The term in which this member may answer at `now`, if any. The caller must take its requests first, then read
-    /// the clock and call this, and then answer. It must not admit further requests after the call (rule 1, item 10).
+    /// The term in which this member may respond at `now`, if any. The caller must take its requests first,
+    /// then read the clock and call this, and then respond. It must not admit further requests after the call
+    /// (rule 1, item 10).
     pub fn check(&self, now: BootTime) -> Option<u64> {
         let term = self.term.load(Ordering::Acquire);
         let until = self.until_ns.load(Ordering::Acquire);
         (term != 0 && now.0 < until && self.term.load(Ordering::Acquire) == term).then_some(term)
     }
 
-    /// The last index that this leader has allowed others to apply. They can be faster than its own state machine, and
-    /// may show their state to clients. So a linearizable read waits until this index is applied (rule 1, item 11).
+    /// The last index that this leader has allowed others to apply. They can be faster than its own state
+    /// machine, and may show their state to clients. So a linearizable read waits until this index is applied
+    /// (rule 1, item 11).
     pub fn read_index(&self) -> u64 {
         self.sent_commit.load(Ordering::Acquire)
     }
 
-    /// How long the lease still lasts at `now` if nothing renews it, and how long ago it was last renewed. `None`
-    /// without a lease. Only for display: decisions need [`Lease::check`].
+    /// How long the lease still lasts at `now` if nothing renews it, and how long ago it was last renewed.
+    /// `None` without a lease. Only for display: decisions need [`Lease::check`].
     pub fn age(&self, now: BootTime) -> Option<(Duration, Duration)> {
         self.check(now)?;
         let left = self.until_ns.load(Ordering::Relaxed).saturating_sub(now.0);

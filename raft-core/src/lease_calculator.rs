@@ -1,10 +1,10 @@
-//! Computes how long a leader may trust its lease (rule 1, items 4 to 7). It has no clock of its own: callers pass in
-//! echoes, own writes and clock readings.
+//! Computes how long a leader may trust its lease (rule 1, items 4 to 7). It has no clock of its own: callers
+//! pass in echoes, own writes and clock readings.
 //!
-//! Why this is safe: a voter that echoes `s` has received a message that the leader sent at or after `s`. From then on,
-//! it helps no other member to become leader for its promise, less one tick, on its own clock. Once every quorum
-//! contains such a voter, no other member can lead before `s` plus that time. The lease is shorter than that by the
-//! largest difference between the rates of the two clocks.
+//! Why this is safe: a voter that echoes `s` has received a message that the leader sent at or after `s`.
+//! From then on, it helps no other member to become leader for its promise, less one tick, on its own clock.
+//! Once every quorum contains such a voter, no other member can lead before `s` plus that time. The lease is
+//! shorter than that by the largest difference between the rates of the two clocks.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use crate::stall::STALL_LIMIT;
 const RATE_ERROR_PERCENT: u64 = 1;
 /// Interval at which an idle leader proves that it can still write.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
-/// Writes that begin within this time of each other are tracked as one, with the start time of the first. This keeps
-/// the queue short under load.
+/// Writes that begin within this time of each other are tracked as one, with the start time of the first.
+/// This keeps the queue short under load.
 const WRITE_GRAIN: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
@@ -69,8 +69,8 @@ impl LeaseCalculator {
         self.revoked = false;
     }
 
-    /// A member's response of this term echoes `s`. This is the leader's own clock before it sent the message. `promise`
-    /// is zero if the member states none.
+    /// A member's response of this term echoes `s`. This is the leader's own clock before it sent the
+    /// message. `promise` is zero if the member states none.
     pub fn echoed(&mut self, from: u64, s: BootTime, promise: Duration, now: BootTime) {
         if self.term == 0 || s.0 == 0 || s > now {
             return;
@@ -87,8 +87,8 @@ impl LeaseCalculator {
         self.echoes.clear();
     }
 
-    /// MsgTimeoutNow is about to be sent. From now on, its receiver can be elected at any time, whatever leases the
-    /// voters have granted.
+    /// MsgTimeoutNow is about to be sent. From now on, its receiver can be elected at any time, whatever
+    /// leases the voters have granted.
     pub fn revoke(&mut self) {
         self.revoked = true;
     }
@@ -107,7 +107,8 @@ impl LeaseCalculator {
         }
     }
 
-    /// This member has applied the entries up to `index`. `own` says whether that entry is of this leader's term.
+    /// This member has applied the entries up to `index`. `own` says whether that entry is of this leader's
+    /// term.
     pub fn applied(&mut self, index: u64, own: bool) {
         self.own_entry_applied |= own && self.term != 0;
         while self.unfinished.front().is_some_and(|(unfinished, _)| *unfinished <= index) {
@@ -133,12 +134,14 @@ impl LeaseCalculator {
         (now < until).then_some((self.term, until))
     }
 
-    /// An own write that is still unfinished at this time shows that the disk or the quorum is unhealthy (rule 1, item 6).
+    /// An own write that is still unfinished at this time shows that the disk or the quorum is unhealthy
+    /// (rule 1, item 6).
     pub fn writes_due(&self) -> Option<BootTime> {
         self.unfinished.front().map(|(_, began)| *began + STALL_LIMIT)
     }
 
-    /// Whether the echoes are too old for a lease, in a group whose other voters could form a quorum by themselves.
+    /// Whether the echoes are too old for a lease, in a group whose other voters could form a quorum by
+    /// themselves.
     pub fn is_out_of_reach(&self, me: u64, conf: &ConfState, now: BootTime) -> bool {
         is_quorum(conf, |id| id != me) && self.quorum_until(me, conf, now).is_none_or(|until| until <= now)
     }
@@ -160,8 +163,8 @@ impl LeaseCalculator {
     }
 }
 
-/// Whether the members for which `has` is true form a quorum. In a joint membership, they must be a majority of both
-/// halves.
+/// Whether the members for which `has` is true form a quorum. In a joint membership, they must be a majority
+/// of both halves.
 pub(crate) fn is_quorum(conf: &ConfState, has: impl Fn(u64) -> bool) -> bool {
     let majority = |ids: &[u64]| 2 * ids.iter().filter(|id| has(**id)).count() > ids.len();
     majority(&conf.voters) && (conf.voters_outgoing.is_empty() || majority(&conf.voters_outgoing))

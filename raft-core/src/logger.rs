@@ -1,5 +1,6 @@
-//! Passes the log lines of raft-rs from slog to `tracing`. Info becomes `debug`, because ten thousand groups would log
-//! every election. Warnings stay warnings. Debug lines, which raft-rs writes for each message, are dropped.
+//! Passes the log lines of raft-rs from slog to `tracing`. Info becomes `debug`, because ten thousand groups
+//! would log every election. Warnings stay warnings. Debug lines, which raft-rs writes for each message, are
+//! dropped.
 
 use std::fmt::{self, Write as _};
 

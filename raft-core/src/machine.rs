@@ -5,8 +5,8 @@ use std::io;
 use bytes::Bytes;
 use proto::eraftpb::{ConfChangeV2, ConfState};
 
-/// Position of a state machine in the log. The state machine writes it in the same atomic batch as the data of the last
-/// entry.
+/// Position of a state machine in the log. The state machine writes it in the same atomic batch as the data
+/// of the last entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Mark {
     /// Index of the last applied entry. 0 in a peer without data.
@@ -47,14 +47,14 @@ pub enum Committed {
 pub struct Outcome {
     /// Sent to the proposer, if it waits on this member.
     pub output: Bytes,
-    /// Only for a membership change: the state machine refuses it, and the membership stays as it is. The mark still
-    /// advances, with the old membership.
+    /// Only for a membership change: the state machine refuses it, and the membership stays as it is. The
+    /// mark still advances, with the old membership.
     pub refused: bool,
 }
 
-/// A committed entry that this version cannot decode, usually because a newer version wrote it. Skipping it would make
-/// this member differ from those that understand it. So [`StateMachine::apply`] returns this as its error, without
-/// recording the entry as applied, and the runtime stops the process.
+/// A committed entry that this version cannot decode, usually because a newer version wrote it. Skipping it
+/// would make this member differ from those that understand it. So [`StateMachine::apply`] returns this as
+/// its error, without recording the entry as applied, and the runtime stops the process.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode committed entry {index}: {reason}")]
 pub struct UnknownEntry {
@@ -72,37 +72,40 @@ impl UnknownEntry {
 /// Writes the file of a snapshot on another thread, and returns the mark of that snapshot.
 pub type SnapshotWriter = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<Mark> + Send>;
 
-/// The replicated state of one group. All calls but [`StateMachine::mark`] come from the apply thread, in the order of
-/// the log.
+/// The replicated state of one group. All calls but [`StateMachine::mark`] come from the apply thread, in the
+/// order of the log.
 ///
-/// The state must not depend on time or chance, because equal entries must give equal states on every member. After an
-/// I/O error, the runtime logs it and ends the process. A member that skips an entry is worse than one that is down.
+/// The state must not depend on time or chance, because equal entries must give equal states on every member.
+/// After an I/O error, the runtime logs it and ends the process. A member that skips an entry is worse than
+/// one that is down.
 pub trait StateMachine: Send + 'static {
-    /// Position of the current state. At a start, this is the durable position, and the runtime applies all later
-    /// entries of the log again. This is the first call, and the only one that comes from the Raft thread.
+    /// Position of the current state. At a start, this is the durable position, and the runtime applies all
+    /// later entries of the log again. This is the first call, and the only one that comes from the Raft
+    /// thread.
     fn mark(&self) -> Mark;
 
-    /// Starts a new group here. Stores the mark, whose index is [`crate::BOOTSTRAP_INDEX`], and nothing else. The next
-    /// flush makes it durable. Not called if the state machine already has a mark of at least that index, as the right
-    /// part of a split does.
+    /// Starts a new group here. Stores the mark, whose index is [`crate::BOOTSTRAP_INDEX`], and nothing else.
+    /// The next flush makes it durable. Not called if the state machine already has a mark of at least that
+    /// index, as the right part of a split does.
     fn bootstrap(&mut self, mark: Mark) -> io::Result<()>;
 
-    /// Applies entries in order, and returns one outcome for each. Each entry must be atomic, but need not be durable
-    /// on return. An entry that cannot be decoded is an error ([`UnknownEntry`]).
+    /// Applies entries in order, and returns one outcome for each. Each entry must be atomic, but need not be
+    /// durable on return. An entry that cannot be decoded is an error ([`UnknownEntry`]).
     fn apply(&mut self, entries: Vec<Committed>) -> io::Result<Vec<Outcome>>;
 
     /// Makes everything that was applied so far durable (synced). Called before the log is cut.
     fn flush(&mut self) -> io::Result<()>;
 
-    /// Begins a snapshot of the current state or a later one. The writer runs on another thread while further entries
-    /// are applied.
+    /// Begins a snapshot of the current state or a later one. The writer runs on another thread while further
+    /// entries are applied.
     fn snapshot(&mut self) -> io::Result<SnapshotWriter>;
 
     /// Replaces the whole state by a received snapshot, durably, and takes over its mark.
     fn install(&mut self, mark: Mark, file: &mut dyn io::Read) -> io::Result<()>;
 
-    /// The group ends here ([`crate::Handle::destroy`]), and no more entries are applied. The owner has already made
-    /// its tombstone durable, and removes the data now. The runtime removes the log after that (rule 14).
+    /// The group ends here ([`crate::Handle::destroy`]), and no more entries are applied. The owner has
+    /// already made its tombstone durable, and removes the data now. The runtime removes the log after that
+    /// (rule 14).
     fn destroyed(self: Box<Self>) -> io::Result<()> {
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Computes the next membership with the code of raft-rs itself, on a temporary Raft. So the apply thread and the Raft
-//! thread can never disagree about it.
+//! Computes the next membership with the code of raft-rs itself, on a temporary Raft. So the apply thread and
+//! the Raft thread can never disagree about it.
 
 use proto::eraftpb::{ConfChangeTransition, ConfChangeV2, ConfState};
 use raft::storage::MemStorage;
@@ -23,8 +23,8 @@ pub(crate) fn model(conf: &ConfState) -> Result<Raft<MemStorage>, String> {
     Raft::new(&config, storage, &logger).map_err(|e| e.to_string())
 }
 
-/// Prepares a change for the log. If it needs a joint membership, it enters it explicitly, so that it must also be left
-/// explicitly (rule 13).
+/// Prepares a change for the log. If it needs a joint membership, it enters it explicitly, so that it must
+/// also be left explicitly (rule 13).
 pub(crate) fn explicit(mut change: ConfChangeV2) -> ConfChangeV2 {
     let joint = change.changes.len() > 1 || change.transition != ConfChangeTransition::Auto as i32;
     if joint {

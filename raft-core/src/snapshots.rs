@@ -1,5 +1,5 @@
-//! The file threads. They write a snapshot for a member that needs one, and check and sync received snapshots. They
-//! also purge the log, because that writes files in bulk, too.
+//! The file threads. They write a snapshot for a member that needs one, and check and sync received
+//! snapshots. They also purge the log, because that writes files in bulk, too.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
@@ -30,8 +30,8 @@ impl ReceivedFile {
         Self(path)
     }
 
-    /// From now on, the log names the file. So the file stays until the state machine has installed it, even over a
-    /// restart.
+    /// From now on, the log names the file. So the file stays until the state machine has installed it, even
+    /// over a restart.
     pub fn keep(mut self) -> PathBuf {
         std::mem::take(&mut self.0)
     }
@@ -136,7 +136,7 @@ impl Files {
         let index = snapshot.metadata.as_ref().map_or(0, |m| m.index);
         let group = envelope.group_id;
         file.rename(self.dir.join(format!("{group}-{index}-{:016x}.taken", rand::random::<u64>())))?;
-        disk::sync_folder(&self.dir)
+        disk::sync_directory(&self.dir)
     }
 }
 
@@ -171,8 +171,8 @@ fn describe(mut file: impl Read) -> io::Result<SnapshotDescriptor> {
     }
 }
 
-/// Passes data on to `inner`, and computes its size and checksum. On a full disk it fails, because the log needs the
-/// reserve.
+/// Passes data on to `inner`, and computes its size and checksum. On a full disk it fails, because the log
+/// needs the reserve.
 struct Summing<'a, W> {
     inner: W,
     space: &'a Space,

@@ -1,17 +1,17 @@
-//! Detects that the apply thread or the log is slow or hangs (rule 2). Such a member still exchanges heartbeats, so Raft
-//! alone would take it for healthy and let it lead.
+//! Detects that the apply thread or the log is slow or hangs (rule 2). Such a member still exchanges
+//! heartbeats, so Raft alone would take it for healthy and let it lead.
 //!
-//! The measure is how long a job waits for the apply thread. All groups of a runtime share that thread, so they stall
-//! together, and one measurement serves all of them. The time is counted in ticks, so a pause of the whole process does
-//! not look like a stall. For the log, the measure is the sum of slow writes in a row.
+//! The measure is how long a job waits for the apply thread. All groups of a runtime share that thread, so
+//! they stall together, and one measurement serves all of them. The time is counted in ticks, so a pause of
+//! the whole process does not look like a stall. For the log, the measure is the sum of slow writes in a row.
 
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// A member is stalled if a job waits for this many ticks, within the two limits below. That is 1 s for the PD group,
-/// and 5 s for a store, where installing a snapshot takes seconds.
+/// A member is stalled if a job waits for this many ticks, within the two limits below. That is 1 s for the
+/// PD group, and 5 s for a store, where installing a snapshot takes seconds.
 const LIMIT_TICKS: u32 = 50;
 const LIMIT_MIN: Duration = Duration::from_secs(1);
 const LIMIT_MAX: Duration = Duration::from_secs(5);
@@ -45,10 +45,11 @@ pub(crate) struct StallDetector {
     /// Number of the job that is being timed, and how long it has waited so far.
     timed_job: u64,
     waited: Duration,
-    /// How long the job before it waited. It still counts, so that a member with a slow disk stays stalled between two
-    /// slow jobs.
+    /// How long the job before it waited. It still counts, so that a member with a slow disk stays stalled
+    /// between two slow jobs.
     waited_before: Duration,
-    /// The slow writes to the log in a row with the waits between them, the one under way, and the idle time since the last.
+    /// The slow writes to the log in a row with the waits between them, the one under way, and the idle time
+    /// since the last.
     slow_writes: Duration,
     current_write: Duration,
     without_write: Duration,
@@ -135,8 +136,9 @@ impl StallDetector {
         self.delay() >= self.limit()
     }
 
-    /// Whether this member should give up leadership. This takes at least twice the limit, because all members apply the same
-    /// entries: if these are slow everywhere, the followers have reported their stall by then, and the leader stays.
+    /// Whether this member should give up leadership. This takes at least twice the limit, because all
+    /// members apply the same entries: if these are slow everywhere, the followers have reported their stall
+    /// by then, and the leader stays.
     pub fn must_resign(&self) -> bool {
         self.delay() >= STALL_LIMIT.max(2 * self.limit())
     }

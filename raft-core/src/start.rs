@@ -15,8 +15,8 @@ pub(crate) struct Plan {
     pub log: Found,
     /// Whether `log` must be written. Otherwise, it is already on disk.
     pub write: bool,
-    /// This member was never in the group before. So it has granted nothing that a restart could break (rule 1, item
-    /// 8).
+    /// This member was never in the group before. So it has granted nothing that a restart could break (rule
+    /// 1, item 8).
     pub fresh: bool,
     /// Position of the state machine once `redo` is done.
     pub mark: Mark,
@@ -24,14 +24,14 @@ pub(crate) struct Plan {
     pub redo: Redo,
 }
 
-/// A bootstrap or snapshot that the log has recorded and the state machine lacks. The state machine never got it, or
-/// lost it in a crash.
+/// A bootstrap or snapshot that the log has recorded and the state machine lacks. The state machine never got
+/// it, or lost it in a crash.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Redo {
     Nothing,
     /// Take over the mark of a new group.
     Bootstrap,
-    /// Install this received snapshot file (a name within the snapshot folder).
+    /// Install this received snapshot file (a name within the snapshot directory).
     Install(String),
 }
 

@@ -38,7 +38,8 @@ pub struct GroupStatus {
     pub committed: u64,
     /// Last applied index.
     pub applied: u64,
-    /// Term of the entry at `applied`. On a leader, it equals `term` once an entry of its own term is applied.
+    /// Term of the entry at `applied`. On a leader, it equals `term` once an entry of its own term is
+    /// applied.
     pub applied_term: u64,
     /// Last index in the log.
     pub last: u64,
@@ -46,10 +47,10 @@ pub struct GroupStatus {
     pub first: u64,
     /// Membership in force.
     pub conf_state: ConfState,
-    /// This member has lost entries (rule 3). A leader counts on entries that this member has acknowledged, and the log
-    /// lacks them. From then on, the member stays silent, also after restarts: it does not vote, campaign or
-    /// acknowledge entries. To the others it appears as down, and must be replaced. Only a group that goes on without
-    /// its majority needs it again ([`crate::Handle::lead_without`]).
+    /// This member has lost entries (rule 3). A leader counts on entries that this member has acknowledged,
+    /// and the log lacks them. From then on, the member stays silent, also after restarts: it does not vote,
+    /// campaign or acknowledge entries. To the others it appears as down, and must be replaced. Only a group
+    /// that goes on without its majority needs it again ([`crate::Handle::lead_without`]).
     pub lost_entries: bool,
     /// The leader's view of each other member. Empty on members that do not lead.
     pub progress: Vec<Progress>,
@@ -64,18 +65,18 @@ pub struct Progress {
     pub matched: u64,
     /// Time since its last message, in ms, when the status was published.
     pub heard_ms: u64,
-    /// When this leader sent the latest message that the member has answered, by the leader's clock. The member was
-    /// alive after that. 0 if it has answered nothing in this term.
+    /// When this leader sent the latest message that the member has responded to, by the leader's clock. The
+    /// member was alive after that. 0 if it has not responded in this term.
     pub answered: BootTime,
     /// A snapshot is on its way to the member.
     pub snapshot: bool,
     /// For how long the member has lacked entries without accepting any, in ms. 0 while it has all entries.
     pub stuck_ms: u64,
-    /// The member has just started and does not accept leadership yet. This takes one election timeout (rule 1, item
-    /// 8).
+    /// The member has just started and does not accept leadership yet. This takes one election timeout (rule
+    /// 1, item 8).
     pub listens: bool,
-    /// The member has rejected entries that it had acknowledged to this leader. So it has lost entries and must be
-    /// replaced (rule 3).
+    /// The member has rejected entries that it had acknowledged to this leader. So it has lost entries and
+    /// must be replaced (rule 3).
     pub lost_entries: bool,
 }
 
@@ -87,7 +88,8 @@ pub struct Timing {
     pub election_timeout: Duration,
     /// The usual round trip to the farthest voter.
     pub round_trip: Duration,
-    /// By how much this member's promises to a leader may outlast the shortest election timeout (rule 1, item 3).
+    /// By how much this member's promises to a leader may outlast the shortest election timeout (rule 1, item
+    /// 3).
     pub promise_extension: Duration,
 }
 
@@ -98,9 +100,9 @@ impl Timing {
     }
 }
 
-/// The state of a member's log, for the choice of the next leader after a majority was lost for good. The member with
-/// the highest (`last_term`, `last_index`) has everything that the others have, even if it has lost later entries (rule
-/// 3).
+/// The state of a member's log, for the choice of the next leader after a majority was lost for good. The
+/// member with the highest (`last_term`, `last_index`) has everything that the others have, even if it has
+/// lost later entries (rule 3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SurvivorState {
     /// Last index in the log.

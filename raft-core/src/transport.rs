@@ -1,5 +1,5 @@
-//! Sending of messages to other members. `net` has the real transport, over gRPC, with a limited queue for each
-//! address.
+//! Sending of messages to other members. `net` has the real transport, over gRPC, with a limited queue for
+//! each address.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,8 @@ use proto::raftcore::Envelope;
 pub struct Destination {
     /// `host:port` of its Raft service.
     pub address: String,
-    /// Data that the other owner needs to create a missing peer. It is sent in the envelope, and may be empty.
+    /// Data that the other owner needs to create a missing peer. It is sent in the envelope, and may be
+    /// empty.
     pub context: Bytes,
 }
 
@@ -30,8 +31,8 @@ pub trait Transport: Send + Sync + 'static {
     /// [`crate::Handle::report_snapshot`].
     fn send_snapshot(&self, envelope: Envelope, file: PathBuf);
 
-    /// Member `to` of `group` has started, at `started_ns` of its own clock. Connections to it are from before the
-    /// start, and must be made again at once. This is called more than once for each start.
+    /// Member `to` of `group` has started, at `started_ns` of its own clock. Connections to it are from
+    /// before the start, and must be made again at once. This is called more than once for each start.
     fn renew(&self, group: u64, to: u64, started_ns: u64) {
         let _ = (group, to, started_ns);
     }

@@ -1,4 +1,5 @@
-//! The planner's settings and their defaults. They can change at runtime, and each change passes a complete new value.
+//! The planner's settings and their defaults. They can change at runtime, and each change passes a complete
+//! new value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +17,14 @@ use crate::operator::TargetRole;
 pub struct Config {
     /// Number of voters per Region, 1 to 64.
     pub max_replicas: usize,
-    /// A store without a heartbeat for this long is down, and its replicas are replaced on other stores. In ms.
+    /// A store without a heartbeat for this long is down, and its replicas are replaced on other stores. In
+    /// ms.
     pub max_store_down_time_ms: u64,
-    /// Stops the planner from creating operators and granting splits. Running operators continue, and users can still
-    /// request new ones.
+    /// Stops the planner from creating operators and granting splits. Running operators continue, and users
+    /// can still request new ones.
     pub halt_scheduling: bool,
-    /// At most this many operators that only move leaders run at a time. The batch of an eviction can be higher.
+    /// At most this many operators that only move leaders run at a time. The batch of an eviction can be
+    /// higher.
     pub leader_schedule_limit: usize,
     /// At most this many operators that balance sizes run at a time.
     pub region_schedule_limit: usize,
@@ -35,26 +38,28 @@ pub struct Config {
     pub max_merge_region_keys: u64,
     /// The size at which stores split a Region by default. The result of a merge stays below it.
     pub region_max_mib: u64,
-    /// Two neighbours that both are on the stores of their affinity group merge while they have at most this size together.
+    /// Two neighbours that both are on the stores of their affinity group merge while they have at most this
+    /// size together.
     pub max_affinity_merge_region_kib: u64,
     /// A Region does not merge for this time after a split, in ms.
     pub split_merge_interval_ms: u64,
-    /// At most this many operators move Regions to the stores of their affinity group at a time. 0: affinity groups have no
-    /// effect.
+    /// At most this many operators move Regions to the stores of their affinity group at a time. 0: affinity
+    /// groups have no effect.
     pub affinity_schedule_limit: usize,
     /// At most this many operators that move witnesses run at a time.
     pub witness_schedule_limit: usize,
-    /// Whether the planner follows `is_witness` in placement rules. If not, it turns witnesses into full replicas. Until that
-    /// is done, they count as full replicas but never become leader.
+    /// Whether the planner follows `is_witness` in placement rules. If not, it turns witnesses into full
+    /// replicas. Until that is done, they count as full replicas but never become leader.
     pub enable_witness: bool,
-    /// After a witness became a full replica, no replica of its Region becomes a witness for this time, in ms.
+    /// After a witness became a full replica, no replica of its Region becomes a witness for this time, in
+    /// ms.
     pub switch_witness_interval_ms: u64,
     /// At most this many operators for hot Regions run at a time.
     pub hot_region_schedule_limit: usize,
     /// The replicas of a larger hot Region do not move, and `split-bucket-scheduler` splits it. In MiB.
     pub max_movable_hot_peer_mib: u64,
-    /// A store with more snapshots than this gets no new replicas. Counts the snapshots that it sends, or those that it
-    /// receives and applies.
+    /// A store with more snapshots than this gets no new replicas. Counts the snapshots that it sends, or
+    /// those that it receives and applies.
     pub max_snapshot_count: u64,
     /// A store with more pending peers than this gets no new replicas. 0: no limit.
     pub max_pending_peer_count: u64,
@@ -64,14 +69,16 @@ pub struct Config {
     pub default_store_limit: StoreLimit,
     /// Limits of single stores. The `remove-peer` limit does not apply to a store that is being removed.
     pub store_limits: BTreeMap<StoreId, StoreLimit>,
-    /// Store limit v2: the snapshot times that stores report pace the moves, and the limits above do not apply.
+    /// Store limit v2: the snapshot times that stores report pace the moves, and the limits above do not
+    /// apply.
     pub paces_by_snapshots: bool,
     /// The schedulers that are present. All others create no operators.
     pub schedulers: BTreeSet<SchedulerName>,
     /// Store labels that separate failure domains, from the widest to the narrowest.
     pub location_labels: Vec<String>,
-    /// A lost or missing replica is never replaced on a store that shares this many of the first `location_labels` with
-    /// another replica. 0: if no other location is left, it may share the location of another replica.
+    /// A lost or missing replica is never replaced on a store that shares this many of the first
+    /// `location_labels` with another replica. 0: if no other location is left, it may share the location of
+    /// another replica.
     pub isolation_levels: usize,
     /// Stores that get no leaders, with the key ranges whose leaders are moved off them.
     pub evict_leaders: BTreeMap<StoreId, Vec<KeyRange>>,
@@ -98,10 +105,11 @@ pub struct Config {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SchedulerSettings {
-    /// The balance of leaders starts this many transfers at a time, or a few more if the last ones depend on each other. It
-    /// starts the next ones when a transfer has ended, or after half a second.
+    /// The balance of leaders starts this many transfers at a time, or a few more if the last ones depend on
+    /// each other. It starts the next ones when a transfer has ended, or after half a second.
     pub leader_batch: usize,
-    /// `evict-leader-scheduler` moves this many leaders at a time, even if `leader_schedule_limit` is lower but not 0.
+    /// `evict-leader-scheduler` moves this many leaders at a time, even if `leader_schedule_limit` is lower
+    /// but not 0.
     pub evict_leader_batch: usize,
     /// The same for `evict-slow-store-scheduler`.
     pub evict_slow_store_batch: usize,
@@ -111,7 +119,8 @@ pub struct SchedulerSettings {
     pub grant_leaders: BTreeMap<StoreId, Vec<KeyRange>>,
     /// A store with one of these labels gets no leaders, also without a scheduler.
     pub reject_leaders: Vec<StoreLabel>,
-    /// At most this fraction of the stores loses its leaders because they are slow, in per mille. One store always may.
+    /// At most this fraction of the stores loses its leaders because they are slow, in per mille. One store
+    /// always may.
     pub slow_stores_per_mille: u64,
     /// A store must have a low slow score for this long before it gets leaders again, in ms.
     pub slow_store_recovery_ms: u64,
@@ -125,11 +134,11 @@ pub struct SchedulerSettings {
     pub scatter_ranges: BTreeMap<String, KeyRange>,
     /// The jobs of `balance-range-scheduler` that are not over, in their order.
     pub range_jobs: Vec<RangeJob>,
-    /// A Region is hot when it reaches at least one of these loads per second, and has clearly more load than the others.
-    /// This also counts without a scheduler.
+    /// A Region is hot when it reaches at least one of these loads per second, and has clearly more load than
+    /// the others. This also counts without a scheduler.
     pub hot_rates_min: Traffic,
-    /// A hot Region on a store with too much load is split when it has more than this fraction of a store's mean load, in per
-    /// mille.
+    /// A hot Region on a store with too much load is split when it has more than this fraction of a store's
+    /// mean load, in per mille.
     pub split_hot_per_mille: u64,
     /// Which loads `balance-hot-region-scheduler` balances, and how evenly.
     pub hot_balance: HotBalance,
@@ -174,7 +183,8 @@ impl Default for SchedulerSettings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HotBalance {
-    /// A store with too much load is relieved until it is down to this ratio to the mean, in per mille. At least 1000.
+    /// A store with too much load is relieved until it is down to this ratio to the mean, in per mille. At
+    /// least 1000.
     pub source_tolerance_per_mille: u64,
     /// The higher this is, the less load a store takes from others. In per mille, at least 1050.
     pub target_tolerance_per_mille: u64,

@@ -1,5 +1,5 @@
-//! Decides how Regions replicate between two data centres (DR Auto-Sync). It is a value of its own, apart from the planner:
-//! what the leader sees goes in, and the next state comes out.
+//! Decides how Regions replicate between two data centres (DR Auto-Sync). It is a value of its own, apart
+//! from the planner: what the leader sees goes in, and the next state comes out.
 //!
 //! ```text
 //!          DR is lost                all available stores know it
@@ -36,8 +36,8 @@ pub struct DataCentre {
     pub up: BTreeSet<StoreId>,
     /// Number of stores with voters that send none.
     pub down: usize,
-    /// The stores that send heartbeats and have no voter, such as TiFlash or a new TiKV. They lead no Region, so a change
-    /// of the state does not wait for their confirmation.
+    /// The stores that send heartbeats and have no voter, such as TiFlash or a new TiKV. They lead no Region,
+    /// so a change of the state does not wait for their confirmation.
     pub up_without_voters: BTreeSet<StoreId>,
 }
 
@@ -69,7 +69,8 @@ impl DrState {
         }
     }
 
-    /// The state that follows, or `None` if nothing changes. The same state can follow with other available stores.
+    /// The state that follows, or `None` if nothing changes. The same state can follow with other available
+    /// stores.
     #[must_use]
     pub fn next(self, view: &DrView) -> Option<DrState> {
         let DrView { primary, dr, .. } = view;
@@ -94,8 +95,8 @@ impl DrState {
 }
 
 impl DataCentre {
-    /// All stores that send heartbeats. While the primary replicates alone, these are its available stores. TiKV drops
-    /// Raft messages to all others, so stores without voters must be listed too.
+    /// All stores that send heartbeats. While the primary replicates alone, these are its available stores.
+    /// TiKV drops Raft messages to all others, so stores without voters must be listed too.
     #[must_use]
     pub fn live(&self) -> BTreeSet<StoreId> {
         &self.up | &self.up_without_voters

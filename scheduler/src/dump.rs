@@ -1,5 +1,5 @@
-//! The serialized form of what users have configured, which carries it from a live cluster to the simulator. The format
-//! follows the planner's types, so only the version that wrote a dump is sure to read it.
+//! The serialized form of what users have configured, which carries it from a live cluster to the simulator.
+//! The format follows the planner's types, so only the version that wrote a dump is sure to read it.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! What the planner asks its caller to do. The caller drains the effects after each call and carries them out in order.
+//! What the planner asks its caller to do. The caller drains the effects after each call and carries them out
+//! in order.
 
 use bytes::Bytes;
 
@@ -8,21 +9,23 @@ use crate::refusal::Refusal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send this on the heartbeat stream of `Command::store`. Drop it when there is no stream: the planner repeats it.
+    /// Send this on the heartbeat stream of `Command::store`. Drop it when there is no stream: the planner
+    /// repeats it.
     Command(Command),
     /// The planner is running out of IDs. Reserve this many and pass them to `handle_ids`.
     NeedIds(u64),
     /// An entry for the operator log.
     Operator(OperatorEvent),
     Store(StoreEvent),
-    /// A job of `balance-range-scheduler` has begun or is over. Record it in the configuration. The planner repeats the
-    /// end until the job is no longer in [`SchedulerSettings::range_jobs`](crate::SchedulerSettings::range_jobs).
+    /// A job of `balance-range-scheduler` has begun or is over. Record it in the configuration. The planner
+    /// repeats the end until the job is no longer in
+    /// [`SchedulerSettings::range_jobs`](crate::SchedulerSettings::range_jobs).
     RangeJob {
         job: u64,
         is_over: bool,
     },
-    /// The planner has chosen the stores of an affinity group. Record them, unless the group has got others meanwhile. The
-    /// planner repeats this until the label rules have them.
+    /// The planner has chosen the stores of an affinity group. Record them, unless the group has got others
+    /// meanwhile. The planner repeats this until the label rules have them.
     AffinityStores {
         /// The ID of the group.
         group: String,
@@ -48,8 +51,8 @@ pub struct Command {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// `change_peer_v2`. An empty list leaves a joint state, one change is a simple change, and several enter a joint
-    /// state.
+    /// `change_peer_v2`. An empty list leaves a joint state, one change is a simple change, and several enter
+    /// a joint state.
     ChangePeers(Vec<PeerChange>),
     /// `transfer_leader`.
     TransferLeader {
@@ -127,8 +130,8 @@ pub enum OperatorChange {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreEvent {
-    /// A store that is being removed has no replicas left. The caller records it as Removed and reports that with
-    /// `handle_store_meta`. The planner repeats this event until then.
+    /// A store that is being removed has no replicas left. The caller records it as Removed and reports that
+    /// with `handle_store_meta`. The planner repeats this event until then.
     TombstoneDue(StoreId),
     /// The store has become too slow to get leaders, for this reason.
     Slow(StoreId, Refusal),

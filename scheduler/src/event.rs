@@ -14,7 +14,8 @@ use crate::planner::Planner;
 use crate::refusal::Refusal;
 use crate::rules::{PlacementRules, RegionLabels};
 
-/// A call of a planner method, with its arguments. [`Planner::handle`] shows which method a variant stands for.
+/// A call of a planner method, with its arguments. [`Planner::handle`] shows which method a variant stands
+/// for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     RegionHeartbeat(RegionReport),

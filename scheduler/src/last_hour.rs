@@ -24,8 +24,8 @@ impl LastHour {
     /// Counts one event at `now`.
     pub fn add(&mut self, now: Time) {
         let minute = now.0 / MINUTE_MS;
-        // Clear the minutes that are more than an hour old. If the time goes back, the event counts in the newest
-        // minute.
+        // Clear the minutes that are more than an hour old. If the time goes back, the event counts in the
+        // newest minute.
         for passed in (self.minute + 1..=minute).rev().take(MINUTES) {
             self.counts[place(passed)] = 0;
         }

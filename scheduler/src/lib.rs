@@ -1,9 +1,10 @@
-//! The planner of a placement driver. It learns from heartbeats where every Region is, and sends commands to stores.
+//! The planner of a placement driver. It learns from heartbeats where every Region is, and sends commands to
+//! stores.
 //!
-//! The planner is a pure state machine: no clock, random numbers, threads, I/O or protocol types. The caller passes
-//! events and the time (`Planner::handle_*`, `Planner::tick`), drains the [`Effect`]s after each call, and calls `tick`
-//! again at `Planner::next_wakeup`. Other threads look up Regions through a [`RegionReader`], which never blocks the
-//! planner.
+//! The planner is a pure state machine: no clock, random numbers, threads, I/O or protocol types. The caller
+//! passes events and the time (`Planner::handle_*`, `Planner::tick`), drains the [`Effect`]s after each call,
+//! and calls `tick` again at `Planner::next_wakeup`. Other threads look up Regions through a
+//! [`RegionReader`], which never blocks the planner.
 //!
 //! ```
 //! use scheduler::{Config, Planner, Time};

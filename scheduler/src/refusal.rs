@@ -20,7 +20,8 @@ pub enum Refusal {
     UnknownRegion(RegionId),
     #[error("store {0} is not known")]
     UnknownStore(StoreId),
-    /// The heartbeat names no leader or no peers, its leader is not one of its peers, or its range is reversed.
+    /// The heartbeat names no leader or no peers, its leader is not one of its peers, or its range is
+    /// reversed.
     #[error("region {region}: {what}")]
     BadReport {
         region: RegionId,
@@ -96,7 +97,8 @@ pub enum Refusal {
     StoreSilent {
         store: StoreId,
         health: StoreHealth,
-        /// Time without a heartbeat. If this planner has received none, it counts from the last recorded heartbeat.
+        /// Time without a heartbeat. If this planner has received none, it counts from the last recorded
+        /// heartbeat.
         silent_ms: u64,
         /// True when the store has sent no heartbeat since the planner started.
         is_awaited: bool,
@@ -164,7 +166,8 @@ pub enum Refusal {
     /// The stores in service cannot satisfy a placement rule.
     #[error("{0}")]
     TooFewStores(Box<Shortage>),
-    /// An operator would violate the placement rules of the Region more than before, or add too many replicas.
+    /// An operator would violate the placement rules of the Region more than before, or add too many
+    /// replicas.
     #[error("region {region} would {what}")]
     BreaksRules {
         region: RegionId,
@@ -180,7 +183,8 @@ pub enum Refusal {
         /// The label, and what it forbids.
         effect: &'static str,
     },
-    /// The store is in the same location as another replica of the Region. The replica that would be replaced is not.
+    /// The store is in the same location as another replica of the Region. The replica that would be replaced
+    /// is not.
     #[error(
         "store {other} already holds a replica of the region, and store {store} has the same {label} label, or one of them has none"
     )]
@@ -264,7 +268,8 @@ pub enum Refusal {
     /// The balance of sizes has to make room before the store can take more load.
     #[error("store {0} holds more than its target size, so it has no room for busy replicas")]
     AboveTarget(StoreId),
-    /// The replicas of a Region are kept apart by this label, and the other stores have enough values for all of them.
+    /// The replicas of a Region are kept apart by this label, and the other stores have enough values for all
+    /// of them.
     #[error("store {store} has no {label} label, so no replica on it would count as apart from the others")]
     LacksLabel { store: StoreId, label: String },
     /// The request was accepted, and its operator starts later.
@@ -283,13 +288,14 @@ pub enum Refusal {
         up: usize,
         /// Number of stores by reason, the most frequent first.
         because: Vec<(RefusalKind, usize)>,
-        /// A sentence that names the rule, and the labels that a new store needs. None when the configured rule applies and
-        /// accepts any store.
+        /// A sentence that names the rule, and the labels that a new store needs. None when the configured
+        /// rule applies and accepts any store.
         needs: Option<Box<str>>,
     },
     #[error("no other voter of region {0} can lead")]
     NoLeaderTarget(RegionId),
-    /// Removing the peer or its data would leave too few healthy voters. Where data is at stake, witnesses do not count.
+    /// Removing the peer or its data would leave too few healthy voters. Where data is at stake, witnesses do
+    /// not count.
     #[error("region {region} has {healthy} other healthy voters, {needed} are needed")]
     TooFewHealthy {
         region: RegionId,
@@ -370,15 +376,15 @@ impl Refusal {
         }
     }
 
-    /// True for a limit that lets the next replica pass so soon that a better move is worth waiting for. A user who throttles
-    /// one store does not want the others to wait for it.
+    /// True for a limit that lets the next replica pass so soon that a better move is worth waiting for. A
+    /// user who throttles one store does not want the others to wait for it.
     pub(crate) fn is_worth_waiting(&self) -> bool {
         const WAIT_MS_MAX: u64 = 15_000;
         matches!(self, Refusal::MovesInFlight { .. }) || self.refill_ms().is_some_and(|ms| ms <= WAIT_MS_MAX)
     }
 
-    /// Time in ms in which an empty bucket of the store limit fills up to the units needed. None for other refusals:
-    /// waiting alone does not end them.
+    /// Time in ms in which an empty bucket of the store limit fills up to the units needed. None for other
+    /// refusals: waiting alone does not end them.
     pub(crate) const fn refill_ms(&self) -> Option<u64> {
         match self {
             Refusal::StoreLimit { rate, needed, .. } => needed.saturating_mul(60_000).checked_div(rate.0),
@@ -434,7 +440,7 @@ impl fmt::Display for Percent {
     }
 }
 
-/// The name in answers and metrics. It stays when a kind is renamed here.
+/// The name in responses and metrics. It stays when a kind is renamed here.
 impl fmt::Display for RefusalKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -444,7 +450,8 @@ impl fmt::Display for RefusalKind {
     }
 }
 
-/// Says which store would help. If any store would, it says so only when each store already holds a replica of the Region.
+/// Says which store would help. If any store would, it says so only when each store already holds a replica
+/// of the Region.
 fn another_store(stores: usize, because: &[(RefusalKind, usize)], needs: Option<&str>) -> String {
     let all_hold = because.contains(&(RefusalKind::HoldsReplica, stores));
     needs.or(all_hold.then_some("start another store")).map_or_else(String::new, |text| format!("; {text}"))

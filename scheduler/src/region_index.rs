@@ -25,15 +25,15 @@ impl RegionIndex {
         self.0.reader()
     }
 
-    /// The time at which a planner that takes these Regions `now` should start its clock. Times of heartbeats are rounded, so
-    /// only then can it tell which Regions have reported to it.
+    /// The time at which a planner that takes these Regions `now` should start its clock. Times of heartbeats
+    /// are rounded, so only then can it tell which Regions have reported to it.
     #[must_use]
     pub fn planner_start(now: Time) -> Time {
         Time((now.0 + 1).next_multiple_of(HEARTBEAT_UNIT_MS))
     }
 
-    /// Adds or updates a Region that another member reports, unless a newer version is known. On error, nothing has
-    /// changed.
+    /// Adds or updates a Region that another member reports, unless a newer version is known. On error,
+    /// nothing has changed.
     pub fn put(&mut self, now: Time, report: &RegionReport) -> Result<(), Refusal> {
         check(report)?;
         let hash = fingerprint(report);
@@ -47,7 +47,8 @@ impl RegionIndex {
         Ok(())
     }
 
-    /// Like [`RegionIndex::put`], but also replaces a newer version. Use it for reports that are known to be in order.
+    /// Like [`RegionIndex::put`], but also replaces a newer version. Use it for reports that are known to be
+    /// in order.
     pub fn replace(&mut self, now: Time, report: &RegionReport) -> Result<(), Refusal> {
         check(report)?;
         self.0.replace(report, fingerprint(report), now)?;
@@ -55,8 +56,8 @@ impl RegionIndex {
         Ok(())
     }
 
-    /// Adds stores that were removed for good. If most voters of a Region were there, [`RegionIndex::put`] also replaces
-    /// it by an older version, because that is what unsafe recovery goes on with.
+    /// Adds stores that were removed for good. If most voters of a Region were there, [`RegionIndex::put`]
+    /// also replaces it by an older version, because that is what unsafe recovery goes on with.
     pub fn note_removed_stores(&mut self, stores: impl IntoIterator<Item = StoreId>) {
         self.0.note_removed_stores(stores);
     }

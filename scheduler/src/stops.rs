@@ -1,4 +1,5 @@
-//! Finds out whether stores may stop: every Region must keep a majority of voters that work and are not on hold.
+//! Finds out whether stores may stop: every Region must keep a majority of voters that work and are not on
+//! hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,7 +78,8 @@ impl StopInput {
         self.stores.iter().filter(move |(_, store)| works(store)).map(|(id, _)| *id)
     }
 
-    /// Counts these stores as missing. A Region's leader reports a peer that it cannot reach only after 10 min.
+    /// Counts these stores as missing. A Region's leader reports a peer that it cannot reach only after 10
+    /// min.
     #[must_use]
     pub fn with_unreached(mut self, stores: impl IntoIterator<Item = StoreId>) -> StopInput {
         self.unfit.extend(stores.into_iter().map(|store| (store, Absence::Unreached)));
@@ -133,13 +135,15 @@ impl StopInput {
         verdict
     }
 
-    /// A Region that stays silent for longer than all others need to report is idle, so none of its replicas is catching up.
+    /// A Region that stays silent for longer than all others need to report is idle, so none of its replicas
+    /// is catching up.
     fn is_unheard(&self, region: &RegionRef<'_>) -> bool {
         self.now.ms_since(self.began) < REGIONS_REPORT_MS && region.was_heard_before(self.began)
     }
 }
 
-/// The limits that one Region sets for the chosen stores: for each half of its membership, and for the voters with data.
+/// The limits that one Region sets for the chosen stores: for each half of its membership, and for the voters
+/// with data.
 fn limits(
     peers: &[Peer],
     chosen: &BTreeSet<StoreId>,

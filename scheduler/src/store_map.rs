@@ -1,5 +1,5 @@
-//! A map keyed by store ID and optimized for reads, because each decision looks up dozens of stores and new stores are
-//! rare.
+//! A map keyed by store ID and optimized for reads, because each decision looks up dozens of stores and new
+//! stores are rare.
 
 use crate::model::StoreId;
 
@@ -11,7 +11,8 @@ const EMPTY: u32 = u32::MAX;
 pub(crate) struct StoreMap<V> {
     /// Ordered by ID.
     entries: Vec<(StoreId, V)>,
-    /// Indexes of the entries, in a hash table with open addressing. Its size is a power of two. At most half of it is used.
+    /// Indexes of the entries, in a hash table with open addressing. Its size is a power of two. At most half
+    /// of it is used.
     table: Vec<u32>,
 }
 

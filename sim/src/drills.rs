@@ -1,5 +1,5 @@
-//! Drills: one fault at a time in a healthy group, each with the longest pause that it may cause. Random faults overlap, so
-//! `service` can give them only one generous bound.
+//! Drills: one fault at a time in a healthy group, each with the longest pause that it may cause. Random
+//! faults overlap, so `service` can give them only one generous bound.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -118,7 +118,8 @@ impl Drill {
                     "nobody has replaced {name} in 10 s"
                 );
                 host.change_disk(|disk| disk.shortest_sync = Duration::ZERO);
-                // A transfer begins only between two writes, and the last one may itself take up to the stall limit.
+                // A transfer begins only between two writes, and the last one may itself take up to the stall
+                // limit.
                 bounds(FAILOVER_MS, 10_000, 1..=1, &format!("the disk of {name} stalled"))
             }
             Self::KilledLeader => {
@@ -190,7 +191,8 @@ impl Drill {
                 sleep(20 * second).await;
                 set_round_trip(&members, Duration::ZERO);
                 if self == Self::Distance {
-                    // A write waits for each call of another client that reads before it writes, such as the end of a lease.
+                    // A write waits for each call of another client that reads before it writes, such as the
+                    // end of a lease.
                     let round_trips = if world.plan.is_bare { 2 } else { 10 };
                     bounds(NONE_MS, 2 * NONE_MS + round_trips * round_trip.as_millis() as u64, 0..=0, "")
                 } else {

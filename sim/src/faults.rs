@@ -1,4 +1,5 @@
-//! The faults, and where and when they strike. Each one heals after a while, and at the latest when the calm begins.
+//! The faults, and where and when they strike. Each one heals after a while, and at the latest when the calm
+//! begins.
 
 use std::time::Duration;
 
@@ -250,8 +251,8 @@ impl Fault {
         }
     }
 
-    /// The links that a fault of the network strikes. They lead from one host, or from a group around it, to all or some
-    /// others. Clients mostly keep their links, so that they can talk to both sides.
+    /// The links that a fault of the network strikes. They lead from one host, or from a group around it, to
+    /// all or some others. Clients mostly keep their links, so that they can talk to both sides.
     fn links(self, world: &World, host: Host) -> Vec<(Host, Host)> {
         let nodes = [Kind::Member, Kind::Store].into_iter().flat_map(|kind| world.nodes(kind));
         let (mut inside, mut outside) = (vec![host], Vec::new());

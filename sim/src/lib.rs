@@ -1,9 +1,11 @@
-//! Deterministic simulation: the production code of members and stores runs with its clients on the simulated operating
-//! system of `sim-os`, while faults strike and an operator changes the cluster. docs/internals/simulation.md describes its use.
+//! Deterministic simulation: the production code of members and stores runs with its clients on the simulated
+//! operating system of `sim-os`, while faults strike and an operator changes the cluster.
+//! docs/internals/simulation.md describes its use.
 //!
-//! `seeds` starts one process for each seed, in which `run` plays it. `plan` draws what the seed switches on, `faults`
-//! and `operator` disturb the `world`, and each file in `invariants/` has the clients and the checks of one promise. Some seeds
-//! run `drills` instead of random faults. In runs with holds, the faults spare the stores, which get `store_failures` instead.
+//! `seeds` starts one process for each seed, in which `run` plays it. `plan` draws what the seed switches on,
+//! `faults` and `operator` disturb the `world`, and each file in `invariants/` has the clients and the checks
+//! of one promise. Some seeds run `drills` instead of random faults. In runs with holds, the faults spare the
+//! stores, which get `store_failures` instead.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 

@@ -133,7 +133,8 @@ impl Node {
         self.state.lock().is_gone
     }
 
-    /// Whether the last process has got as far as running the PD group. A store returns errors only from its start.
+    /// Whether the last process has got as far as running the PD group. A store returns errors only from its
+    /// start.
     pub fn has_started(&self) -> bool {
         self.state.lock().running_raft().is_some()
     }

@@ -1,4 +1,5 @@
-//! An operator who changes the cluster through the HTTP API, one command at a time, whatever else is going on.
+//! An operator who changes the cluster through the HTTP API, one command at a time, whatever else is going
+//! on.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What a seed switches on. Each run has only some faults and some loads, because a bug that needs several of one kind
-//! would drown in all the others.
+//! What a seed switches on. Each run has only some faults and some loads, because a bug that needs several of
+//! one kind would drown in all the others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,8 @@ pub struct Plan {
     pub drills: Vec<Drill>,
     /// Only the clients take part that judge availability.
     pub is_bare: bool,
-    /// People put stores on hold and stop them. `faults` then strike only members, and stores have `store_failures`.
+    /// People put stores on hold and stop them. `faults` then strike only members, and stores have
+    /// `store_failures`.
     pub has_holds: bool,
     pub store_failures: Vec<StoreFailure>,
     /// Members advertise the names of their hosts.
@@ -134,7 +135,8 @@ impl Plan {
     }
 }
 
-/// Draws each threshold when it is first used. Most are close to the smallest value, and some keep the usual one.
+/// Draws each threshold when it is first used. Most are close to the smallest value, and some keep the usual
+/// one.
 pub fn draw_thresholds(seed: u64) {
     let drawn = Mutex::new(BTreeMap::new());
     Threshold::choose_with(move |Threshold { name, usual, smallest }| {

@@ -1,4 +1,5 @@
-//! Runs seeds on all cores and sums up their reports. Each has a process of its own, so that statics start fresh.
+//! Runs seeds on all cores and sums up their reports. Each has a process of its own, so that statics start
+//! fresh.
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, Read, stdout};
@@ -13,11 +14,13 @@ use anyhow::{Context, Result};
 use crate::Arguments;
 use crate::report::Report;
 
-/// Real time after which a seed counts as stuck, as in a loop without a system call. An unoptimised one needs seconds.
+/// Real time after which a seed counts as stuck, as in a loop without a system call. An unoptimised one needs
+/// seconds.
 const STUCK_AFTER: Duration = Duration::from_secs(600);
 /// Interval of the progress lines if the output is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
-/// Settings of glibc's allocator for threads that take turns. They save a tenth of a run, and do not change its history.
+/// Settings of glibc's allocator for threads that take turns. They save a tenth of a run, and do not change
+/// its history.
 const ALLOCATOR: &str = "glibc.malloc.arena_max=1:glibc.malloc.tcache_count=2000:glibc.malloc.hugetlb=1:glibc.malloc.top_pad=0x4000000";
 
 /// Prints the timeline of one seed. Returns whether all invariants held.

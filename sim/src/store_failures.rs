@@ -1,5 +1,5 @@
-//! Unplanned failures of stores in runs with holds. One store fails at a time, so that only a stop can cost a Region its
-//! majority.
+//! Unplanned failures of stores in runs with holds. One store fails at a time, so that only a stop can cost a
+//! Region its majority.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::node::{Kind, Node};
 use crate::world::{Phase, World};
 use crate::{faults, report};
 
-/// The time for connections to be replaced and for replicas to catch up, which still counts as part of the failure.
+/// The time for connections to be replaced and for replicas to catch up, which still counts as part of the
+/// failure.
 const RECOVERY: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -128,7 +128,8 @@ impl World {
         node
     }
 
-    /// Starts a new node. Each start gets the addresses of the current members, because all earlier ones may be gone.
+    /// Starts a new node. Each start gets the addresses of the current members, because all earlier ones may
+    /// be gone.
     pub fn join(&'static self, node: &'static Node) {
         let mut known = String::new();
         spawn_local(node.supervise(self, move || {
@@ -213,7 +214,8 @@ impl World {
         }
     }
 
-    /// Runs one client for each member, including those that join later, until the member is gone or the run is over.
+    /// Runs one client for each member, including those that join later, until the member is gone or the run
+    /// is over.
     pub async fn at_each_member<F: Future<Output = ()> + 'static>(
         &self,
         client: impl Fn(&'static Node) -> F,
@@ -271,7 +273,8 @@ impl World {
         }
     }
 
-    /// Like [`World::header`], but asks only this member for the ID, so that no other member can delay the call.
+    /// Like [`World::header`], but asks only this member for the ID, so that no other member can delay the
+    /// call.
     pub async fn header_from(&self, node: &Node) -> Option<RequestHeader> {
         if let Some(id) = self.cluster_id.get() {
             return Some(header_with(*id));
@@ -290,7 +293,8 @@ impl World {
         Some(found.kvs.first().and_then(|found| decode_be(&found.value).ok()).unwrap_or(0))
     }
 
-    /// Sends a request such as `POST /leader/resign` to the first version of the HTTP API. Returns the status code.
+    /// Sends a request such as `POST /leader/resign` to the first version of the HTTP API. Returns the status
+    /// code.
     pub async fn http(&self, node: &Node, request: &str, body: &str) -> Option<u16> {
         let (status, text) = self.exchange(node, &request.replacen(" /", " /pd/api/v1/", 1), body).await?;
         report::note("operator", format_args!("{request} {body} at {}: {status} {text}", node.name));

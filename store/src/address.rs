@@ -88,8 +88,8 @@ impl Router for RegionRouter {
 
 /// Data that every envelope carries besides its Raft message.
 pub fn context(core: &StoreCore, peer: &crate::region::Peer, to: StoreId, removed: bool) -> Bytes {
-    // A peer without data knows its Region only from another peer's message. Sending that on could spread an outdated
-    // Region.
+    // A peer without data knows its Region only from another peer's message. Sending that on could spread an
+    // outdated Region.
     let region = (peer.generation().is_some()).then(|| peer.region().as_ref().clone());
     let context = EnvelopeContext { from_store: core.id.0, to_store: to.0, region, removed, merges: true };
     context.encode_to_vec().into()

@@ -1,5 +1,5 @@
-//! Startup of a store, in the same order as TiKV: it gets an ID, creates the cluster's first Region if there is none,
-//! registers with PD, and learns of the other stores.
+//! Startup of a store, in the same order as TiKV: it gets an ID, creates the cluster's first Region if there
+//! is none, registers with PD, and learns of the other stores.
 
 use std::io;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::engine::{Batch, Engine};
-use crate::ident::{DataDir, FolderError};
+use crate::ident::{DataDir, DirectoryError};
 use crate::region::{RegionState, RegionStates, new_region_state, region_id};
 use crate::{Ident, PeerId, RegionId, StoreId};
 
 /// Key of the first Region until PD has accepted it.
 const PREPARED: &[u8] = b"p";
 
-/// Longest wait for PD to name a Region of a bootstrapped cluster. Stores report their Regions to a new PD leader
-/// within 60 s, so this is longer.
+/// Longest wait for PD to name a Region of a bootstrapped cluster. Stores report their Regions to a new PD
+/// leader within 60 s, so this is longer.
 const FIRST_REGION_WAIT: Duration = Duration::from_secs(90);
 
 /// Pause before PD is asked again.
@@ -34,7 +34,7 @@ const PD_PAUSE: Duration = Duration::from_millis(300);
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Directory(#[from] DirectoryError),
     #[error(transparent)]
     Pd(#[from] pd_client::Error),
     /// PD reports that the cluster is bootstrapped, but names no Region.
@@ -47,8 +47,8 @@ pub enum BootError {
     Engine(#[from] io::Error),
 }
 
-/// Repeats a step of the startup for as long as PD does not respond. An exit would not help, because the next start
-/// needs PD too.
+/// Repeats a step of the startup for as long as PD does not respond. An exit would not help, because the next
+/// start needs PD too.
 pub async fn until_pd_responds<T, E, F>(step: impl Fn() -> F) -> Result<T, BootError>
 where
     F: Future<Output = Result<T, E>>,
@@ -78,13 +78,14 @@ pub async fn ident(dir: &DataDir, pd: &Client) -> Result<Ident, BootError> {
     Ok(ident)
 }
 
-/// Registers this store with PD. If PD answers that the store is a tombstone, the directory is marked as removed.
+/// Registers this store with PD. If PD responds that the store is a tombstone, the directory is marked as
+/// removed.
 pub async fn announce(dir: &DataDir, pd: &Client, store: metapb::Store) -> Result<(), BootError> {
     let id = StoreId(store.id);
     match pd.put_store(store).await {
         Err(error) if is_removal(&error) => {
             dir.mark_removed(id)?;
-            Err(FolderError::Removed { dir: dir.path().display().to_string(), store: id }.into())
+            Err(DirectoryError::Removed { dir: dir.path().display().to_string(), store: id }.into())
         }
         other => Ok(other?),
     }
@@ -97,8 +98,8 @@ pub fn is_removal(error: &pd_client::Error) -> bool {
 
 /// Creates the cluster's first Region here if the cluster has none.
 ///
-/// The store saves the Region before it asks PD. If PD's response is lost, the store offers the same Region again. If PD
-/// already has this Region, it belongs to this store.
+/// The store saves the Region before it asks PD. If PD's response is lost, the store offers the same Region
+/// again. If PD already has this Region, it belongs to this store.
 pub async fn bootstrap(
     engine: &Arc<dyn Engine>,
     pd: &Client,
@@ -154,10 +155,10 @@ async fn prepare(engine: &Arc<dyn Engine>, pd: &Client, store: StoreId) -> Resul
 
 /// Keeps or discards the prepared Region in a cluster that is bootstrapped.
 ///
-/// If PD names the prepared Region as the first one, this store keeps it, because no other store has it. If PD names
-/// another Region, this store discards its own. If PD names none, another store's Region exists but has not been
-/// reported since PD's leader changed. (PD would name ours, because it saved it at the bootstrap.) Then the store asks
-/// again, for at most [`FIRST_REGION_WAIT`].
+/// If PD names the prepared Region as the first one, this store keeps it, because no other store has it. If
+/// PD names another Region, this store discards its own. If PD names none, another store's Region exists but
+/// has not been reported since PD's leader changed. (PD would name ours, because it saved it at the
+/// bootstrap.) Then the store asks again, for at most [`FIRST_REGION_WAIT`].
 async fn settle(engine: &Arc<dyn Engine>, pd: &Client, state: RegionState) -> Result<(), BootError> {
     let prepared = region_id(&state);
     let until = Instant::now() + FIRST_REGION_WAIT;
@@ -200,9 +201,9 @@ mod tests {
     use crate::{Store, Tuning};
 
     fn engine() -> (TempDir, Arc<dyn Engine>) {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = MapEngine::open(&folder.path().join("data")).unwrap();
-        (folder, Arc::new(engine))
+        let directory = tempfile::tempdir().unwrap();
+        let engine = MapEngine::open(&directory.path().join("data")).unwrap();
+        (directory, Arc::new(engine))
     }
 
     async fn store(pd: &Client) -> metapb::Store {
@@ -231,10 +232,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lost_answer_to_bootstrap_does_not_lose_the_first_region() {
+    async fn a_lost_response_to_bootstrap_does_not_lose_the_first_region() {
         let pd = FakePd::start().await;
         let client = pd.client().await;
-        let (_folder, engine) = engine();
+        let (_directory, engine) = engine();
         let store = store(&client).await;
         // PD accepts the Region, but the store does not receive the response.
         let prepared = prepare(&engine, &client, StoreId(store.id)).await.unwrap();
@@ -246,7 +247,7 @@ mod tests {
             assert_eq!(engine.get(PREPARED).unwrap(), None);
         }
         // Another store that has prepared its own Region discards it.
-        let (_other_folder, other_engine) = self::engine();
+        let (_other_directory, other_engine) = self::engine();
         let other = self::store(&client).await;
         prepare(&other_engine, &client, StoreId(other.id)).await.unwrap();
         bootstrap(&other_engine, &client, &other).await.unwrap();

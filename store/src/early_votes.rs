@@ -1,8 +1,8 @@
 //! Vote requests that arrive before their peer exists.
 //!
-//! After a split, the first leader of the new Region asks the other peers for votes. Their stores may not have applied
-//! the split yet, so they keep the requests until they have. Otherwise the Region would have no leader for an election
-//! timeout.
+//! After a split, the first leader of the new Region asks the other peers for votes. Their stores may not
+//! have applied the split yet, so they keep the requests until they have. Otherwise the Region would have no
+//! leader for an election timeout.
 
 use std::collections::VecDeque;
 
@@ -28,7 +28,8 @@ impl EarlyVotes {
         kept.push_back((region, peer, envelope));
     }
 
-    /// Takes the requests for a peer that now exists. Requests for other peers of the same Region are dropped.
+    /// Takes the requests for a peer that now exists. Requests for other peers of the same Region are
+    /// dropped.
     pub fn take(&self, region: RegionId, peer: PeerId) -> Vec<Envelope> {
         let mut taken = Vec::new();
         self.kept.lock().retain_mut(|(of, to, envelope)| {

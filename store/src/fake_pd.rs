@@ -1,5 +1,6 @@
-//! A fake placement driver and transport for tests of cases that are rare with real ones, such as a request that is accepted
-//! but whose response is lost. The fake PD knows only one member, IDs, one store and the first Region.
+//! A fake placement driver and transport for tests of cases that are rare with real ones, such as a request
+//! that is accepted but whose response is lost. The fake PD knows only one member, IDs, one store and the
+//! first Region.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -265,7 +266,7 @@ impl Pd for Service {
     ) -> Result<Response<BoxStream<pdpb::RegionHeartbeatResponse>>, Status> {
         let (mut stream, heartbeats) = (request.into_inner(), self.heartbeats.clone());
         let closed = self.close.clone();
-        let answers = futures::stream::once(async move {
+        let responses = futures::stream::once(async move {
             let read = async {
                 while let Ok(Some(heartbeat)) = stream.message().await {
                     let _ = heartbeats.send(heartbeat);
@@ -277,7 +278,7 @@ impl Pd for Service {
             }
             Err(Status::unavailable("the stream is over"))
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn report_buckets(

@@ -20,14 +20,16 @@ use tracing::info;
 
 use crate::StoreId;
 
-/// The content of the file `ident`. It is written before the store registers with PD, and the IDs never change.
+/// The content of the file `ident`. It is written before the store registers with PD, and the IDs never
+/// change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ident {
     pub cluster_id: u64,
     pub store_id: u64,
 }
 
-/// Format of the data directory. In format 1, the data was a sled database, and `ident` did not name the format.
+/// Format of the data directory. In format 1, the data was a sled database, and `ident` did not name the
+/// format.
 const FORMAT: u32 = 2;
 const DATA: &str = "data";
 
@@ -60,7 +62,7 @@ pub struct DataDir {
 
 /// Why a directory cannot be used. The text names the directory.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderError {
+pub enum DirectoryError {
     #[error("data directory {dir}: {error}")]
     Io { dir: String, error: io::Error },
     #[error("data directory {0} is in use by another process")]
@@ -85,8 +87,8 @@ pub enum FolderError {
     BrokenIdent { dir: String, error: String },
 }
 
-/// Whether the data has an older format. Once an upgrade has begun, this is false, because the new ident is written
-/// first.
+/// Whether the data has an older format. Once an upgrade has begun, this is false, because the new ident is
+/// written first.
 fn is_older(path: &Path) -> bool {
     let text = fs::read_to_string(path.join("ident")).unwrap_or_default();
     toml::from_str::<IdentFile>(&text).is_ok_and(|ident| ident.format < FORMAT)
@@ -100,9 +102,9 @@ fn make_private(path: &Path) {
 
 impl DataDir {
     /// Creates the directory if it is missing, and locks it.
-    pub fn open(path: &Path) -> Result<Self, FolderError> {
-        let io = |error| FolderError::Io { dir: path.display().to_string(), error };
-        disk::create_folder(path).and_then(|()| disk::sync_existing_folder(path)).map_err(io)?;
+    pub fn open(path: &Path) -> Result<Self, DirectoryError> {
+        let io = |error| DirectoryError::Io { dir: path.display().to_string(), error };
+        disk::create_directory(path).and_then(|()| disk::sync_existing_directory(path)).map_err(io)?;
         // Without an ident, an existing directory may belong to somebody else.
         if path.join("ident").exists() {
             make_private(path);
@@ -111,14 +113,14 @@ impl DataDir {
         match lock.try_lock() {
             Ok(()) => {
                 if is_older(path) {
-                    // This check comes before the reserve takes space. Without enough space for the upgrade, the older
-                    // version must still be able to run.
+                    // This check comes before the reserve takes space. Without enough space for the upgrade,
+                    // the older version must still be able to run.
                     Map::check_upgrade(&path.join(DATA)).map_err(io)?;
                 }
                 let space = Space::watch(path).map_err(io)?;
                 Ok(Self { path: path.to_owned(), space, _lock: lock })
             }
-            Err(TryLockError::WouldBlock) => Err(FolderError::InUse(path.display().to_string())),
+            Err(TryLockError::WouldBlock) => Err(DirectoryError::InUse(path.display().to_string())),
             Err(TryLockError::Error(error)) => Err(io(error)),
         }
     }
@@ -139,19 +141,19 @@ impl DataDir {
         &self.path
     }
 
-    /// Returns the ident of a directory that a store has used, or `None` for a new directory. Fails if the directory belongs to
-    /// another cluster, or if PD has removed its store permanently.
-    pub fn ident(&self, cluster_id: u64) -> Result<Option<Ident>, FolderError> {
+    /// Returns the ident of a directory that a store has used, or `None` for a new directory. Fails if the
+    /// directory belongs to another cluster, or if PD has removed its store permanently.
+    pub fn ident(&self, cluster_id: u64) -> Result<Option<Ident>, DirectoryError> {
         let dir = self.path.display().to_string();
         let text = match fs::read_to_string(self.path.join("ident")) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let data = self.engine().exists() || self.raft().exists();
-                return if data { Err(FolderError::NoIdent(dir)) } else { Ok(None) };
+                return if data { Err(DirectoryError::NoIdent(dir)) } else { Ok(None) };
             }
-            Err(error) => return Err(FolderError::Io { dir, error }),
+            Err(error) => return Err(DirectoryError::Io { dir, error }),
         };
-        let broken = |error: String| FolderError::BrokenIdent { dir: dir.clone(), error };
+        let broken = |error: String| DirectoryError::BrokenIdent { dir: dir.clone(), error };
         let file: IdentFile = toml::from_str(&text).map_err(|error| broken(error.message().to_owned()))?;
         if !(1..=FORMAT).contains(&file.format) {
             return Err(broken(format!(
@@ -161,36 +163,36 @@ impl DataDir {
         }
         let ident = Ident { cluster_id: file.cluster_id, store_id: file.store_id };
         if ident.cluster_id != cluster_id {
-            return Err(FolderError::OtherCluster { dir, theirs: ident.cluster_id, ours: cluster_id });
+            return Err(DirectoryError::OtherCluster { dir, theirs: ident.cluster_id, ours: cluster_id });
         }
         if self.path.join("removed").exists() {
-            return Err(FolderError::Removed { dir, store: ident.store() });
+            return Err(DirectoryError::Removed { dir, store: ident.store() });
         }
         if file.format < FORMAT {
-            // The ident is written before the data is converted, so that an older version never opens partly converted
-            // data.
+            // The ident is written before the data is converted, so that an older version never opens partly
+            // converted data.
             self.write_ident(ident)?;
         }
         Ok(Some(ident))
     }
 
     /// Replaces the file atomically and durably. From now on, the directory belongs to this store.
-    pub fn write_ident(&self, ident: Ident) -> Result<(), FolderError> {
+    pub fn write_ident(&self, ident: Ident) -> Result<(), DirectoryError> {
         make_private(&self.path);
         let Ident { cluster_id, store_id } = ident;
         let text = toml::to_string(&IdentFile { cluster_id, store_id, format: FORMAT });
         let text = text.map_err(io::Error::other);
         let written = text.and_then(|text| self.write("ident", &text));
-        written.map_err(|error| FolderError::Io { dir: self.path.display().to_string(), error })
+        written.map_err(|error| DirectoryError::Io { dir: self.path.display().to_string(), error })
     }
 
-    /// Records durably that PD has removed this store permanently. PD itself forgets this once the store's tombstone is
-    /// deleted. If the store could then register again with its old ID, it would bring back replicas that were replaced
-    /// in the meantime.
-    pub fn mark_removed(&self, store: StoreId) -> Result<(), FolderError> {
+    /// Records durably that PD has removed this store permanently. PD itself forgets this once the store's
+    /// tombstone is deleted. If the store could then register again with its old ID, it would bring back
+    /// replicas that were replaced in the meantime.
+    pub fn mark_removed(&self, store: StoreId) -> Result<(), DirectoryError> {
         let written =
             self.write("removed", &format!("store {store} was removed from its cluster for good\n"));
-        written.map_err(|error| FolderError::Io { dir: self.path.display().to_string(), error })
+        written.map_err(|error| DirectoryError::Io { dir: self.path.display().to_string(), error })
     }
 
     fn write(&self, name: &str, text: &str) -> io::Result<()> {
@@ -207,7 +209,7 @@ mod tests {
     const IDENT: Ident = Ident { cluster_id: 7, store_id: 4 };
 
     #[test]
-    fn a_folder_remembers_whose_it_is() {
+    fn a_directory_remembers_whose_it_is() {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::open(&temp.path().join("new/deep")).unwrap();
         assert_eq!(dir.ident(7).unwrap(), None);
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_private_once_it_belongs_to_the_store() {
+    fn a_directory_is_private_once_it_belongs_to_the_store() {
         let temp = tempfile::tempdir().unwrap();
         let mode = || fs::metadata(temp.path()).unwrap().permissions().mode() & 0o777;
         fs::set_permissions(temp.path(), fs::Permissions::from_mode(0o755)).unwrap();
@@ -253,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn without_room_for_the_upgrade_the_folder_stays_as_it_is() {
+    fn without_room_for_the_upgrade_the_directory_stays_as_it_is() {
         let temp = tempfile::tempdir().unwrap();
         let format_1 = "cluster_id = 7\nstore_id = 4\n";
         fs::write(temp.path().join("ident"), format_1).unwrap();
@@ -277,16 +279,16 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_folder_is_refused() {
+    fn a_damaged_directory_is_refused() {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::open(temp.path()).unwrap();
         fs::write(temp.path().join("ident"), "cluster_id = 7").unwrap();
-        assert!(matches!(dir.ident(7), Err(FolderError::BrokenIdent { .. })));
+        assert!(matches!(dir.ident(7), Err(DirectoryError::BrokenIdent { .. })));
         fs::remove_file(temp.path().join("ident")).unwrap();
         fs::create_dir(dir.engine()).unwrap();
-        assert!(matches!(dir.ident(7), Err(FolderError::NoIdent(_))));
+        assert!(matches!(dir.ident(7), Err(DirectoryError::NoIdent(_))));
         let file = temp.path().join("file");
         fs::write(&file, "").unwrap();
-        assert!(matches!(DataDir::open(&file), Err(FolderError::Io { .. })));
+        assert!(matches!(DataDir::open(&file), Err(DirectoryError::Io { .. })));
     }
 }

@@ -1,4 +1,5 @@
-//! IDs as separate types, so that they cannot be mixed up. PD allocates all of them, and never allocates one twice.
+//! IDs as separate types, so that they cannot be mixed up. PD allocates all of them, and never allocates one
+//! twice.
 
 use std::fmt;
 
@@ -22,6 +23,7 @@ id!(
     RegionId
 );
 id!(
-    /// Identifies a peer of a Region, also in Raft. A newer peer of the same Region on the same store has a higher ID.
+    /// Identifies a peer of a Region, also in Raft. A newer peer of the same Region on the same store has a
+    /// higher ID.
     PeerId
 );

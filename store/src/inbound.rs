@@ -1,8 +1,8 @@
 //! Checks the messages from other stores before they reach Raft.
 //!
-//! A message is for one peer on one store. A message for a removed peer, or for a store that had this address before,
-//! must not create or wake any peer. A peer that came back without its data could vote twice, or lack entries that it
-//! had acknowledged.
+//! A message is for one peer on one store. A message for a removed peer, or for a store that had this address
+//! before, must not create or wake any peer. A peer that came back without its data could vote twice, or lack
+//! entries that it had acknowledged.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,8 +34,8 @@ pub struct EnvelopeContext {
     /// Informs the receiving peer that it was removed. The Raft message then has only `from` and `to`.
     #[prost(bool, tag = "4")]
     pub removed: bool,
-    /// The sender can merge Regions. A store of an earlier version cannot: it would skip the entries of a merge, and
-    /// its Regions would differ from then on.
+    /// The sender can merge Regions. A store of an earlier version cannot: it would skip the entries of a
+    /// merge, and its Regions would differ from then on.
     #[prost(bool, tag = "5")]
     pub merges: bool,
 }
@@ -114,8 +114,8 @@ impl Inbound for InboundFilter {
                 if asks_vote(message.msg_type()) {
                     self.core.early_votes.keep(region, to, envelope.clone());
                     if self.core.regions.get(region).is_some() {
-                        // The split was applied in the meantime. Raft may receive this request twice, but it votes only
-                        // once.
+                        // The split was applied in the meantime. Raft may receive this request twice, but it
+                        // votes only once.
                         self.handle.step(envelope);
                         return;
                     }
@@ -263,17 +263,18 @@ fn creates(kind: MessageType) -> bool {
     )
 }
 
-/// Makes sure that a peer holds the range of a snapshot before Raft receives the snapshot. The record of an empty peer
-/// says so, too. Once Raft has accepted a snapshot, it is installed in any case, even after a restart. The leader sends a
-/// refused snapshot again later.
+/// Makes sure that a peer holds the range of a snapshot before Raft receives the snapshot. The record of an
+/// empty peer says so, too. Once Raft has accepted a snapshot, it is installed in any case, even after a
+/// restart. The leader sends a refused snapshot again later.
 ///
-/// If the Region took over a neighbour that a peer with data has missed, the neighbour's peer here keeps its keys until the
-/// installation. Until then, another leader may still send the log instead, and the merge in it needs them.
+/// If the Region took over a neighbour that a peer with data has missed, the neighbour's peer here keeps its
+/// keys until the installation. Until then, another leader may still send the log instead, and the merge in
+/// it needs them.
 ///
-/// The range of an empty peer only grows here. An earlier snapshot from before a split may still be waiting for Raft or
-/// for its installation, and it needs the larger range. The installation frees the keys outside the installed Region.
-/// So a snapshot that Raft drops blocks other Regions only until the next one is installed, and that one finds its
-/// range held.
+/// The range of an empty peer only grows here. An earlier snapshot from before a split may still be waiting
+/// for Raft or for its installation, and it needs the larger range. The installation frees the keys outside
+/// the installed Region. So a snapshot that Raft drops blocks other Regions only until the next one is
+/// installed, and that one finds its range held.
 fn hold_range(core: &StoreCore, peer: &Peer, snapshot: &Region) -> Result<(), String> {
     let (range, region) = (KeyRange::of(snapshot), peer.region_id());
     let stage = peer.stage();

@@ -1,5 +1,5 @@
-//! Layout of the keys in the engine. All Regions of a store share one tree. So a split moves no data, and one batch can
-//! change data and the Region's own record atomically.
+//! Layout of the keys in the engine. All Regions of a store share one tree. So a split moves no data, and one
+//! batch can change data and the Region's own record atomically.
 //!
 //! | first byte | then | value |
 //! |---|---|---|

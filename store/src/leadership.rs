@@ -9,8 +9,8 @@ use tracing::info;
 use crate::StoreCore;
 use crate::region::Peer;
 
-/// Most attempts of one leadership transfer. The target must have answered a moment ago and have the whole log. This is
-/// true in most of the short pauses between two writes.
+/// Most attempts of one leadership transfer. The target must have responded a moment ago and have the whole
+/// log. This is true in most of the short pauses between two writes.
 const TRANSFER_TRIES: u32 = 10;
 const TRANSFER_PAUSE: Duration = Duration::from_millis(50);
 
@@ -20,7 +20,8 @@ pub fn other_voters(peer: &Peer) -> Vec<metapb::Peer> {
     others.filter(|other| other.role() == PeerRole::Voter).copied().collect()
 }
 
-/// Transfers leadership to the peer of `targets` that has most of the log, preferring peers that are not stalled.
+/// Transfers leadership to the peer of `targets` that has most of the log, preferring peers that are not
+/// stalled.
 pub async fn transfer_leadership(
     core: &StoreCore,
     peer: &Peer,
@@ -39,7 +40,8 @@ pub async fn transfer_leadership(
             })
             .flatten();
         let Some(best) = best else { return Err(last) };
-        // This causes a round of heartbeats. Without it, the followers of a quiet Region do not answer often enough.
+        // This causes a round of heartbeats. Without it, the followers of a quiet Region do not respond often
+        // enough.
         if let Err(refused) = handle.read_index(group).await {
             return Err(refused.to_string());
         }

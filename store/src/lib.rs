@@ -1,9 +1,9 @@
 //! A store that behaves like TiKV.
 //!
-//! A [`Node`] is one process that runs one or more stores. A store holds peers of Regions, and each Region is a Raft
-//! group. Each store has its own data directory, address and ID. It starts in the same order as TiKV and serves the raw
-//! key-value API. It reports to the placement driver (PD) with heartbeats, and executes the operators in PD's answers:
-//! splits, merges, changes of peers and leadership transfers.
+//! A [`Node`] is one process that runs one or more stores. A store holds peers of Regions, and each Region is
+//! a Raft group. Each store has its own data directory, address and ID. It starts in the same order as TiKV
+//! and serves the raw key-value API. It reports to the placement driver (PD) with heartbeats, and executes
+//! the operators in PD's responses: splits, merges, changes of peers and leadership transfers.
 //!
 //! This crate does not know how PD decides.
 

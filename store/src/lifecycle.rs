@@ -1,8 +1,8 @@
 //! Creation of peers by messages, of new Regions for lost keys, and removal of peers (rule 14).
 //!
-//! A removal first writes a tombstone with the peer's ID to disk. Then it removes the data, and then the log. A message
-//! can create a peer only if the peer's ID is above the tombstone's, and only over a range that no peer here holds. A
-//! peer that is being removed holds its range until its data is gone.
+//! A removal first writes a tombstone with the peer's ID to disk. Then it removes the data, and then the log.
+//! A message can create a peer only if the peer's ID is above the tombstone's, and only over a range that no
+//! peer here holds. A peer that is being removed holds its range until its data is gone.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -22,7 +22,8 @@ use crate::region::{
 };
 use crate::{KeyRange, PeerId, RegionId, StoreCore, StoreId, keys, merger};
 
-/// Most peers that can wait to be created. When full, messages that would create more are dropped. Leaders send again.
+/// Most peers that can wait to be created. When full, messages that would create more are dropped. Leaders
+/// send again.
 pub const MAX_CREATIONS: usize = 1_024;
 /// Interval between two checks for peers without a leader.
 const STALE_LOOK: Duration = Duration::from_secs(1);
@@ -42,8 +43,8 @@ pub struct Creation {
     /// The Region as the sender knows it.
     pub region: Region,
     pub peer: PeerId,
-    /// The message, without entries, because the new peer could not append them. The peer receives it once it exists.
-    /// Otherwise its leader would learn only with the next heartbeat that it needs a snapshot.
+    /// The message, without entries, because the new peer could not append them. The peer receives it once it
+    /// exists. Otherwise its leader would learn only with the next heartbeat that it needs a snapshot.
     pub message: Box<Envelope>,
 }
 
@@ -59,7 +60,8 @@ enum Refusal {
 
 /// Creates and removes peers until dropped.
 pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, creations: mpsc::Receiver<Creation>) {
-    // Both loops run concurrently, because creations and removals must not wait for a PD that does not answer.
+    // Both loops run concurrently, because creations and removals must not wait for a PD that does not
+    // respond.
     tokio::join!(create_and_remove_peers(&core, creations), check_doubtful_peers(&core, &pd));
 }
 
@@ -92,7 +94,8 @@ async fn remove_marked(core: &Arc<StoreCore>) {
 async fn check_doubtful_peers(core: &StoreCore, pd: &pd_client::Client) {
     let mut leaderless = HashMap::new();
     loop {
-        // Signals that arrive in the pause are handled after it, so that many messages cause only one request to PD.
+        // Signals that arrive in the pause are handled after it, so that many messages cause only one request
+        // to PD.
         tokio::time::sleep(ASK_PAUSE).await;
         let mut regions = match tokio::time::timeout(STALE_LOOK, core.signals.doubtful.wait_for_added()).await
         {
@@ -104,18 +107,19 @@ async fn check_doubtful_peers(core: &StoreCore, pd: &pd_client::Client) {
     }
 }
 
-/// Starts the Raft groups that were here before, and finishes removals that a crash interrupted. A Region that cannot
-/// start does not keep others from starting.
+/// Starts the Raft groups that were here before, and finishes removals that a crash interrupted. A Region
+/// that cannot start does not keep others from starting.
 pub async fn restart(core: &Arc<StoreCore>) -> io::Result<()> {
     let (on_engine, logged) = (core.clone(), core.logged());
     let mut states = blocking(move || on_engine.states.all()).await?;
-    // Normally, no two records claim the same key. Earlier versions could write such records after a split. The keys
-    // then belong to the later Region, which has the higher version.
+    // Normally, no two records claim the same key. Earlier versions could write such records after a split.
+    // The keys then belong to the later Region, which has the higher version.
     states.sort_by_key(|state| {
         let version = state.region.as_ref().map_or(0, |region| epoch_of(region).version);
         (claims(state.stage()), Reverse(version))
     });
-    // Hold all ranges before the first group runs, because it may apply a split or install a snapshot at once.
+    // Hold all ranges before the first group runs, because it may apply a split or install a snapshot at
+    // once.
     let mut peers = Vec::new();
     for state in &states {
         match state.stage() {
@@ -174,8 +178,8 @@ async fn take_in(core: &Arc<StoreCore>, state: &RegionState) -> io::Result<Optio
         warn!(store = %core.id, region = %id, %peer, %other, "cannot start a peer without data");
         return Ok(None);
     }
-    // The other Region has written and removed keys of this one. So this peer's data is incomplete, even once the other
-    // Region is gone.
+    // The other Region has written and removed keys of this one. So this peer's data is incomplete, even once
+    // the other Region is gone.
     error!(store = %core.id, region = %id, %peer, %other, "cannot start a peer, because another region overlaps it. PD will replace it once it is reported as \
         down");
     let broken = RegionState { stage: StateStage::Applying.into(), ..state.clone() };
@@ -185,8 +189,8 @@ async fn take_in(core: &Arc<StoreCore>, state: &RegionState) -> io::Result<Optio
     Ok(None)
 }
 
-/// Starts the Raft group of a peer. A peer with a damaged log or state does not start. It keeps its range and data
-/// until PD has replaced it.
+/// Starts the Raft group of a peer. A peer with a damaged log or state does not start. It keeps its range and
+/// data until PD has replaced it.
 async fn start(core: &Arc<StoreCore>, peer: Arc<Peer>, state: RegionState) -> io::Result<()> {
     if state.stage() == StateStage::Normal && peer_of(&peer.region(), peer.id()).is_none() {
         // The peer has applied its own removal.
@@ -205,8 +209,8 @@ async fn start(core: &Arc<StoreCore>, peer: Arc<Peer>, state: RegionState) -> io
     }
 }
 
-/// Starts the Raft group of a peer that has data and no group. If its log is damaged, an empty one replaces it. The peer
-/// then keeps its data, and takes part only if its Region goes on without its majority.
+/// Starts the Raft group of a peer that has data and no group. If its log is damaged, an empty one replaces
+/// it. The peer then keeps its data, and takes part only if its Region goes on without its majority.
 pub(crate) async fn start_again(core: &Arc<StoreCore>, peer: Arc<Peer>) -> io::Result<()> {
     let (on_engine, region) = (core.clone(), peer.region_id());
     let state = blocking(move || on_engine.states.get(region)).await?;
@@ -280,15 +284,15 @@ fn reserve(
         }
     }
     let peer = Peer::new(peer_id, region.clone(), Stage::Empty);
-    // From now on, a snapshot can find the peer. This lock makes it wait for the record below, which would otherwise
-    // overwrite the snapshot's record.
+    // From now on, a snapshot can find the peer. This lock makes it wait for the record below, which would
+    // otherwise overwrite the snapshot's record.
     let mut stage = peer.stage();
     if let Err(held) = core.regions.insert(peer.clone()) {
         return Ok(Err(Refusal::Held(held.0)));
     }
     let state = RegionState::empty(region, peer_id);
-    // The record must be durable before the peer can vote. Otherwise a crash could make it forget a vote and vote
-    // again.
+    // The record must be durable before the peer can vote. Otherwise a crash could make it forget a vote and
+    // vote again.
     if let Err(error) = core.states.put_synced(&state) {
         // The record may be on disk despite the error, so its range stays held until the next start.
         peer.set_stage(&mut stage, Stage::Dying);
@@ -359,8 +363,8 @@ fn condemn(core: &StoreCore, region: RegionId) -> io::Result<Option<(RegionState
     Ok(Some((state, had_data)))
 }
 
-/// Finishes a removal: it removes the data, then the log, and then frees the range. It removes only keys that the
-/// Region holds, whatever its record says.
+/// Finishes a removal: it removes the data, then the log, and then frees the range. It removes only keys that
+/// the Region holds, whatever its record says.
 async fn finish_removal(core: &Arc<StoreCore>, mut state: RegionState, had_data: bool) -> io::Result<()> {
     let region = region_id(&state);
     if let Some(range) = core.regions.held(region).filter(|_| had_data) {
@@ -400,8 +404,8 @@ fn hold(core: &StoreCore, state: &RegionState) {
     }
 }
 
-/// Finds peers without a message from a leader for so long that PD must be asked about them. A peer without data never starts an
-/// election, and so it still knows a leader that has removed it long ago.
+/// Finds peers without a message from a leader for so long that PD must be asked about them. A peer without
+/// data never starts an election, and so it still knows a leader that has removed it long ago.
 fn find_leaderless(core: &StoreCore, since: &mut HashMap<RegionId, Instant>) -> Vec<RegionId> {
     let Some(handle) = core.handle() else { return Vec::new() };
     let now = Instant::now();
@@ -423,9 +427,9 @@ fn find_leaderless(core: &StoreCore, since: &mut HashMap<RegionId, Instant>) -> 
     asked
 }
 
-/// Asks PD whether peers here still belong to their Regions. Those that do not are marked for removal. For the others,
-/// PD's response says on which stores the Region's other peers are. If PD was not asked about a peer in this round, or
-/// did not answer, the next round asks again.
+/// Asks PD whether peers here still belong to their Regions. Those that do not are marked for removal. For
+/// the others, PD's response says on which stores the Region's other peers are. If PD was not asked about a
+/// peer in this round, or did not respond, the next round asks again.
 async fn ask_pd(core: &StoreCore, pd: &pd_client::Client, regions: Vec<RegionId>) {
     let pd = pd.with_deadline(ASK_TIMEOUT);
     let mut waiting = regions.into_iter();

@@ -42,8 +42,8 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
     log.log_internal_errors(false).init();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(run(config));
-    // Everything that must be durable is on disk. Waiting for running scans and freeing memory would only delay the
-    // exit.
+    // Everything that must be durable is on disk. Waiting for running scans and freeing memory would only
+    // delay the exit.
     std::mem::forget(runtime);
     ended
 }

@@ -3,25 +3,28 @@
 //! The store that leads both Regions carries out the merge, in three steps:
 //!
 //! 1. `PrepareMerge` in the log of the source ends its reads and writes.
-//! 2. The store waits until all peers of both Regions have applied everything. So every store has all data of the source.
-//! 3. `CommitMerge` in the log of the target gives it the keys. Each peer of the target then ends the source's peer on its
-//!    store.
+//! 2. The store waits until all peers of both Regions have applied everything. So every store has all data of
+//!    the source.
+//! 3. `CommitMerge` in the log of the target gives it the keys. Each peer of the target then ends the
+//!    source's peer on its store.
 //!
-//! If a peer does not answer in time, `RefuseMerge` raises the version of the target, so that a `CommitMerge` that is
-//! still under way has no effect. Once the target has changed without the source, `RollbackMerge` lets the source serve
-//! again. Everything needed is in the records of the Regions, so the next leader of the source can finish the merge.
+//! If a peer does not respond in time, `RefuseMerge` raises the version of the target, so that a
+//! `CommitMerge` that is still under way has no effect. Once the target has changed without the source,
+//! `RollbackMerge` lets the source serve again. Everything needed is in the records of the Regions, so the
+//! next leader of the source can finish the merge.
 //!
 //! No key is lost, and no two Regions serve it:
 //!
-//! - `CommitMerge` names the target's epoch at the beginning. It takes effect only if nothing has changed the target's
-//!   range or peers since. `RollbackMerge` is proposed only after such a change. So one of the two has an effect, never
-//!   both.
-//! - Before `CommitMerge`, each peer of the source has durably applied `PrepareMerge`, after which no entry changes its data
-//!   or peers. So no peer serves the keys any more, and each store has them all, also after a power failure.
-//! - A peer of the source keeps its data until the target's peer on its store has applied `CommitMerge`, or installs a
-//!   snapshot from after it. Both write the records of the two peers in one batch.
-//! - The next merge into the target waits until all its peers have applied this one. So a snapshot has to name only the last
-//!   Region that was merged (`RegionState::absorbed`).
+//! - `CommitMerge` names the target's epoch at the beginning. It takes effect only if nothing has changed the
+//!   target's range or peers since. `RollbackMerge` is proposed only after such a change. So one of the two
+//!   has an effect, never both.
+//! - Before `CommitMerge`, each peer of the source has durably applied `PrepareMerge`, after which no entry
+//!   changes its data or peers. So no peer serves the keys any more, and each store has them all, also after
+//!   a power failure.
+//! - A peer of the source keeps its data until the target's peer on its store has applied `CommitMerge`, or
+//!   installs a snapshot from after it. Both write the records of the two peers in one batch.
+//! - The next merge into the target waits until all its peers have applied this one. So a snapshot has to
+//!   name only the last Region that was merged (`RegionState::absorbed`).
 
 use std::io;
 use std::sync::Arc;
@@ -44,7 +47,8 @@ const LOOK: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest time in which a leader learns what all peers have applied, before it begins a merge.
 const LEARN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest time for which the source waits for peers that have not applied everything. It serves nothing meanwhile.
+/// Longest time for which the source waits for peers that have not applied everything. It serves nothing
+/// meanwhile.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The next step of a merge that has begun.
@@ -59,8 +63,8 @@ enum Next {
     RollBack,
     /// Another store leads the target, so it has to lead the source, too.
     FollowLeader(Arc<Peer>),
-    /// No peer of the target on this store knows the outcome of the merge. A peer on another store may know it. If the
-    /// source has merged, PD no longer knows the source.
+    /// No peer of the target on this store knows the outcome of the merge. A peer on another store may know
+    /// it. If the source has merged, PD no longer knows the source.
     AskOthers,
 }
 
@@ -96,7 +100,8 @@ pub async fn merge(core: &Arc<StoreCore>, source: &Arc<Peer>, target: &Region) -
         if !into.leads(handle) {
             return follow_leader(core, handle, source, &into).await;
         }
-        // Reads the epoch before the stage. So the epoch cannot be that of a target that is itself being merged.
+        // Reads the epoch before the stage. So the epoch cannot be that of a target that is itself being
+        // merged.
         let now = into.region();
         if into.stage_now() != Stage::Normal || epoch_of(&now) != epoch_of(target) {
             return Err("the target has changed".into());
@@ -153,7 +158,8 @@ async fn finish(core: &Arc<StoreCore>, source: &Arc<Peer>) -> Result<(), String>
     Ok(())
 }
 
-/// Causes a round of messages, in which the peers of both Regions say what they have applied. Then waits for a moment.
+/// Causes a round of messages, in which the peers of both Regions say what they have applied. Then waits for
+/// a moment.
 async fn ask_all(handle: &Handle, source: &Peer, target: &Peer) {
     for peer in [source, target] {
         // A refusal lasts for a moment only, or the leadership is lost, which the caller notices.
@@ -162,8 +168,8 @@ async fn ask_all(handle: &Handle, source: &Peer, target: &Peer) {
     tokio::time::sleep(PAUSE).await;
 }
 
-/// Whether the target's peer here may still need the data of this one. It does until it has changed since the beginning of
-/// the merge.
+/// Whether the target's peer here may still need the data of this one. It does until it has changed since the
+/// beginning of the merge.
 pub fn awaits_target(core: &StoreCore, source: &Peer) -> io::Result<bool> {
     let Some(then) = target_of(core, source)? else { return Ok(false) };
     let here = core.regions.get(RegionId(then.id));
@@ -183,9 +189,9 @@ fn target_of(core: &StoreCore, source: &Peer) -> io::Result<Option<Region>> {
 
 /// Decides by the record of the target on this store. `then` is the target at the beginning of the merge.
 ///
-/// The target can only take the source while it has the epoch of `then`. If the same peer has a later epoch now, it has
-/// applied every change since, or a snapshot that includes them. In both cases, a merge would have ended the source here.
-/// This holds for the record of a removed peer, too.
+/// The target can only take the source while it has the epoch of `then`. If the same peer has a later epoch
+/// now, it has applied every change since, or a snapshot that includes them. In both cases, a merge would
+/// have ended the source here. This holds for the record of a removed peer, too.
 fn next(core: &StoreCore, handle: &Handle, source: &Peer, then: &Region, is_late: bool) -> io::Result<Next> {
     let id = RegionId(then.id);
     let own = peer_on(then, core.id).map(|peer| PeerId(peer.id));

@@ -20,7 +20,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Runs the stores until `asked_to_stop` returns the name of a signal, or until PD has removed all of them.
+    /// Runs the stores until `asked_to_stop` returns the name of a signal, or until PD has removed all of
+    /// them.
     pub async fn serve(
         config: NodeConfig,
         asked_to_stop: impl Future<Output = &'static str>,
@@ -38,8 +39,8 @@ impl Node {
         Ok(())
     }
 
-    /// Locks the directories, binds the addresses, connects to PD and starts all stores. If one fails, those that already
-    /// run are stopped again. A store that PD has removed permanently is left out.
+    /// Locks the directories, binds the addresses, connects to PD and starts all stores. If one fails, those
+    /// that already run are stopped again. A store that PD has removed permanently is left out.
     pub async fn start(config: NodeConfig) -> Result<Self, NodeError> {
         config.validate()?;
         let mut prepared = Vec::with_capacity(config.stores.len());
@@ -70,7 +71,8 @@ impl Node {
         &self.stores
     }
 
-    /// Waits until PD has removed all stores of this node permanently. Each store stops as soon as it is removed.
+    /// Waits until PD has removed all stores of this node permanently. Each store stops as soon as it is
+    /// removed.
     async fn removed(&mut self) {
         while !self.stores.is_empty() {
             let waiting = self.stores.iter().map(|store| Box::pin(store.removed()));

@@ -1,8 +1,8 @@
-//! Executes the operators in PD's answers to Region heartbeats.
+//! Executes the operators in PD's responses to Region heartbeats.
 //!
-//! A command is for one Region with one epoch and one leader. If one of them has changed, the command is dropped
-//! without an error. PD sees the current state in the next heartbeat and decides again. A Region executes one command
-//! at a time.
+//! A command is for one Region with one epoch and one leader. If one of them has changed, the command is
+//! dropped without an error. PD sees the current state in the next heartbeat and decides again. A Region
+//! executes one command at a time.
 
 use std::sync::Arc;
 
@@ -30,15 +30,15 @@ enum Step {
 }
 
 /// Starts to execute a response, if the Region still has the epoch and the leader that PD knew.
-pub fn carry_out(core: &Arc<StoreCore>, pd: &pd_client::Client, answer: RegionHeartbeatResponse) {
-    let region = RegionId(answer.region_id);
-    if let Some(error) = answer.header.as_ref().and_then(|header| header.error.as_ref()) {
+pub fn carry_out(core: &Arc<StoreCore>, pd: &pd_client::Client, response: RegionHeartbeatResponse) {
+    let region = RegionId(response.region_id);
+    if let Some(error) = response.header.as_ref().and_then(|header| header.error.as_ref()) {
         warn!(store = %core.id, %region, error = error.message, "PD rejected a region heartbeat");
         return;
     }
-    let Some(step) = step_of(&answer) else { return };
+    let Some(step) = step_of(&response) else { return };
     let Some(peer) = core.regions.get(region) else { return };
-    if let Err(why) = meant_for(&peer, &answer) {
+    if let Err(why) = meant_for(&peer, &response) {
         debug!(store = %core.id, %region, why, "command dropped");
         return;
     }
@@ -66,26 +66,26 @@ pub fn carry_out(core: &Arc<StoreCore>, pd: &pd_client::Client, answer: RegionHe
 }
 
 /// The first action in the response, in TiKV's order.
-fn step_of(answer: &RegionHeartbeatResponse) -> Option<Step> {
-    if let Some(one) = &answer.change_peer {
+fn step_of(response: &RegionHeartbeatResponse) -> Option<Step> {
+    if let Some(one) = &response.change_peer {
         return Some(Step::Change(vec![change_of(one)]));
     }
-    if let Some(several) = &answer.change_peer_v2 {
+    if let Some(several) = &response.change_peer_v2 {
         return Some(Step::Change(several.changes.iter().map(change_of).collect()));
     }
-    if let Some(transfer) = &answer.transfer_leader {
+    if let Some(transfer) = &response.transfer_leader {
         return Some(Step::Transfer(transfer.clone()));
     }
-    if let Some(split) = &answer.split_region {
+    if let Some(split) = &response.split_region {
         return Some(Step::Split(match split.policy() {
             CheckPolicy::Usekey => At::Keys(split.keys.clone()),
             CheckPolicy::Scan | CheckPolicy::Approximate => At::Half,
         }));
     }
-    if let Some(merge) = &answer.merge {
+    if let Some(merge) = &response.merge {
         return Some(Step::Merge(merge.target.clone().unwrap_or_default()));
     }
-    answer.switch_witnesses.is_some().then_some(Step::Unknown("a change of witnesses"))
+    response.switch_witnesses.is_some().then_some(Step::Unknown("a change of witnesses"))
 }
 
 fn change_of(change: &ChangePeer) -> OneChange {
@@ -94,18 +94,19 @@ fn change_of(change: &ChangePeer) -> OneChange {
     OneChange { kind: change.change_type, peer }
 }
 
-fn meant_for(peer: &Peer, answer: &RegionHeartbeatResponse) -> Result<(), &'static str> {
-    let (region, target) = (peer.region(), answer.target_peer.unwrap_or_default());
+fn meant_for(peer: &Peer, response: &RegionHeartbeatResponse) -> Result<(), &'static str> {
+    let (region, target) = (peer.region(), response.target_peer.unwrap_or_default());
     if target.id != peer.id().0 {
         return Err("it is for another peer");
     }
-    if answer.region_epoch.unwrap_or_default() != epoch_of(&region) {
+    if response.region_epoch.unwrap_or_default() != epoch_of(&region) {
         return Err("the region's epoch does not match");
     }
     Ok(())
 }
 
-/// Changes peers. An empty list leaves a joint membership, one change is simple, and several enter a joint membership.
+/// Changes peers. An empty list leaves a joint membership, one change is simple, and several enter a joint
+/// membership.
 pub async fn change(core: &StoreCore, peer: &Peer, changes: Vec<OneChange>) -> Result<(), String> {
     let handle = core.handle().ok_or("not started")?;
     let region = peer.region();
@@ -162,13 +163,13 @@ mod tests {
         let epoch = RegionEpoch { conf_ver: 5, version: 3 };
         let region = Region { id: 2, region_epoch: Some(epoch), ..Region::default() };
         let peer = Peer::new(PeerId(3), region, Stage::Normal);
-        let answer = |id, conf_ver| RegionHeartbeatResponse {
+        let response = |id, conf_ver| RegionHeartbeatResponse {
             target_peer: Some(metapb::Peer { id, ..metapb::Peer::default() }),
             region_epoch: Some(RegionEpoch { conf_ver, version: 3 }),
             ..RegionHeartbeatResponse::default()
         };
-        assert!(meant_for(&peer, &answer(3, 5)).is_ok());
-        assert!(meant_for(&peer, &answer(4, 5)).is_err());
-        assert!(meant_for(&peer, &answer(3, 4)).is_err());
+        assert!(meant_for(&peer, &response(3, 5)).is_ok());
+        assert!(meant_for(&peer, &response(4, 5)).is_err());
+        assert!(meant_for(&peer, &response(3, 4)).is_err());
     }
 }

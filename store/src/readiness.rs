@@ -1,5 +1,5 @@
-//! Whether a store has caught up after its start. Wait for this before you stop the next store. Otherwise a Region
-//! could have one replica that is down and another that is behind.
+//! Whether a store has caught up after its start. Wait for this before you stop the next store. Otherwise a
+//! Region could have one replica that is down and another that is behind.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::address::Addresses;
 use crate::region::Peer;
 use crate::{PeerId, RegionId, StoreCore};
 
-/// Longest time for which a store reports that it is behind. If a Region has no majority for other reasons, the health
-/// status reports that. An update that repairs a cluster must not wait for it forever.
+/// Longest time for which a store reports that it is behind. If a Region has no majority for other reasons,
+/// the health status reports that. An update that repairs a cluster must not wait for it forever.
 const TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// Pause between two checks of the Regions that are behind.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Most leaders that are asked at the same time.
 const WIDTH: usize = 64;
-/// Longest wait for a leader's answer.
+/// Longest wait for a leader's response.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -40,8 +40,8 @@ impl Readiness {
         Arc::new(Self { behind: AtomicUsize::new(core.regions.len()) })
     }
 
-    /// Number of Regions that were here at the start and have not caught up since. At 0 the store is ready, and it
-    /// stays ready.
+    /// Number of Regions that were here at the start and have not caught up since. At 0 the store is ready,
+    /// and it stays ready.
     pub fn behind(&self) -> usize {
         self.behind.load(Ordering::Acquire)
     }
@@ -91,9 +91,9 @@ async fn still_behind(core: &StoreCore, leaders: &Leaders, regions: Vec<Behind>)
     futures::stream::iter(looks).buffer_unordered(WIDTH).filter_map(async |behind| behind).collect().await
 }
 
-/// Whether the peer here has applied everything that was committed when its leader was first asked. If the leader's log
-/// no longer has all entries that a peer lacks, the peer learns how far it is behind only with the snapshot. A peer
-/// that was removed in the meantime counts as caught up.
+/// Whether the peer here has applied everything that was committed when its leader was first asked. If the
+/// leader's log no longer has all entries that a peer lacks, the peer learns how far it is behind only with
+/// the snapshot. A peer that was removed in the meantime counts as caught up.
 async fn has_caught_up(core: &StoreCore, leaders: &Leaders, behind: &mut Behind) -> bool {
     let Some(peer) = core.regions.get(behind.region) else { return true };
     let Some(handle) = core.handle() else { return false };
@@ -114,8 +114,8 @@ async fn has_caught_up(core: &StoreCore, leaders: &Leaders, behind: &mut Behind)
 }
 
 impl Leaders {
-    /// Asks the leader up to which index the Region's log is committed. Returns `None` if the leader cannot be asked,
-    /// or if the peer here has an old state of the Region.
+    /// Asks the leader up to which index the Region's log is committed. Returns `None` if the leader cannot
+    /// be asked, or if the peer here has an old state of the Region.
     async fn read_index(&self, peer: &Peer, leader: PeerId) -> Option<u64> {
         let store = peer.store_of(leader)?;
         let channel = self.channel(self.addresses.get(store)?)?;
@@ -127,8 +127,8 @@ impl Leaders {
             ..Context::default()
         };
         let ask = ReadIndexRequest { context: Some(context), ..ReadIndexRequest::default() };
-        let answer = TikvClient::new(channel).read_index(ask).await.ok()?.into_inner();
-        answer.region_error.is_none().then_some(answer.read_index)
+        let response = TikvClient::new(channel).read_index(ask).await.ok()?.into_inner();
+        response.region_error.is_none().then_some(response.read_index)
     }
 
     fn channel(&self, address: String) -> Option<Channel> {

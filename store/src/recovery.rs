@@ -1,5 +1,5 @@
-//! Unsafe recovery: reports the state of this store's peers to PD, and carries out PD's plans for Regions that have
-//! lost the majority of their voters permanently.
+//! Unsafe recovery: reports the state of this store's peers to PD, and carries out PD's plans for Regions
+//! that have lost the majority of their voters permanently.
 //!
 //! A plan can be repeated. Whatever could not be done appears in the next report, and PD plans again.
 
@@ -21,14 +21,15 @@ use crate::{KeyRange, PeerId, RegionId, StoreCore, lifecycle, operator};
 
 /// Interval at which a task looks whether something has happened.
 const LOOK: Duration = Duration::from_millis(50);
-/// Longest wait until peers lead without the lost voters. Other peers that are left may still follow a lost leader for an
-/// election timeout, and refuse to vote meanwhile.
+/// Longest wait until peers lead without the lost voters. Other peers that are left may still follow a lost
+/// leader for an election timeout, and refuse to vote meanwhile.
 const LEAD_WITHIN: Duration = Duration::from_secs(20);
 /// Longest time to demote the lost voters of one Region.
 const DEMOTE_WITHIN: Duration = Duration::from_secs(20);
 /// Longest wait until a peer and its data are removed.
 const REMOVE_WITHIN: Duration = Duration::from_secs(60);
-/// Longest wait for the groups of peers that a split has just created. A peer without a group has a damaged log after that.
+/// Longest wait for the groups of peers that a split has just created. A peer without a group has a damaged
+/// log after that.
 const START_WITHIN: Duration = Duration::from_secs(10);
 /// Most Regions whose voters are demoted at the same time.
 const DEMOTE_WIDTH: usize = 32;
@@ -49,7 +50,7 @@ impl RecoveryTask {
     }
 }
 
-/// Carries out a plan, and those with which PD answers the reports.
+/// Carries out a plan, and those with which PD responds to the reports.
 async fn run(core: Arc<StoreCore>, pd: pd_client::Client, mut plan: RecoveryPlan) {
     loop {
         let step = plan.step;
@@ -57,7 +58,7 @@ async fn run(core: Arc<StoreCore>, pd: pd_client::Client, mut plan: RecoveryPlan
         carry_out(&core, plan).await;
         let peer_reports = report(&core).await;
         match pd.report_peers(core.id.0, StoreReport { peer_reports, step }).await {
-            Ok(answer) => match answer.recovery_plan {
+            Ok(response) => match response.recovery_plan {
                 Some(next) => plan = next,
                 None => return,
             },
@@ -95,7 +96,8 @@ async fn force_leaders(core: &StoreCore, force: &ForceLeader) {
     let peers: Vec<Arc<Peer>> = named.filter_map(|region| core.regions.get(region)).collect();
     for peer in &peers {
         let region = peer.region();
-        // If the list names only this store, all voters count. The peer here has lost entries, and leads again.
+        // If the list names only this store, all voters count. The peer here has lost entries, and leads
+        // again.
         let lost = region.peers.iter().filter(|other| force.failed_stores.contains(&other.store_id));
         handle.lead_without(region.id, lost.map(|other| other.id).collect());
     }
@@ -163,7 +165,8 @@ async fn remove(core: &StoreCore, region: RegionId) {
 /// Creates a Region without data, for keys that no store has any more.
 async fn create(core: &Arc<StoreCore>, region: Region) {
     let range = KeyRange::of(&region);
-    // Removes peers that wait for their first snapshot. They have no data, and no peer is left that could send it.
+    // Removes peers that wait for their first snapshot. They have no data, and no peer is left that could
+    // send it.
     let is_empty = |peer: &Arc<Peer>| peer.stage_now() == Stage::Empty && peer.range().overlaps(&range);
     for peer in core.regions.all().into_iter().filter(is_empty) {
         remove(core, peer.region_id()).await;
@@ -175,8 +178,8 @@ async fn create(core: &Arc<StoreCore>, region: Region) {
     }
 }
 
-/// Reports all peers that have data. PD creates an empty Region for keys that no report has, so the reports must belong to
-/// one moment.
+/// Reports all peers that have data. PD creates an empty Region for keys that no report has, so the reports
+/// must belong to one moment.
 async fn report(core: &Arc<StoreCore>) -> Vec<PeerReport> {
     let Some(handle) = core.handle() else { return Vec::new() };
     let deadline = Instant::now() + START_WITHIN;
@@ -198,8 +201,8 @@ async fn report(core: &Arc<StoreCore>) -> Vec<PeerReport> {
     }
 }
 
-/// Starts the groups of peers that have data and did not start, because their Raft log is damaged. Each of them may be
-/// needed: as the only one left of its Region, or for its vote.
+/// Starts the groups of peers that have data and did not start, because their Raft log is damaged. Each of
+/// them may be needed: as the only one left of its Region, or for its vote.
 async fn start_damaged(core: &Arc<StoreCore>, handle: &Handle) {
     for peer in core.regions.all() {
         let region = peer.region_id();
@@ -213,16 +216,16 @@ async fn start_damaged(core: &Arc<StoreCore>, handle: &Handle) {
     }
 }
 
-/// The peers that have data or are installing it, with their stages and the versions of their Regions. Each split and merge
-/// changes them.
+/// The peers that have data or are installing it, with their stages and the versions of their Regions. Each
+/// split and merge changes them.
 fn versions(peers: &[Arc<Peer>]) -> HashMap<RegionId, (Stage, u64)> {
     let known = peers.iter().map(|peer| (peer, peer.stage_now()));
     let with_data = known.filter(|(_, stage)| !matches!(stage, Stage::Empty | Stage::Dying));
     with_data.map(|(peer, stage)| (peer.region_id(), (stage, epoch_of(&peer.region()).version))).collect()
 }
 
-/// The report of a peer that has data. `None` while it installs a snapshot, which may be all that is left of its Region.
-/// Also `None` while its group does not run, unless it `is_late`.
+/// The report of a peer that has data. `None` while it installs a snapshot, which may be all that is left of
+/// its Region. Also `None` while its group does not run, unless it `is_late`.
 async fn report_of(handle: &Handle, peer: Arc<Peer>, is_late: bool) -> Option<PeerReport> {
     let state = match peer.stage_now() {
         Stage::Normal => PeerState::Normal,
@@ -233,22 +236,24 @@ async fn report_of(handle: &Handle, peer: Arc<Peer>, is_late: bool) -> Option<Pe
     let log = match handle.survivor_state(peer.region_id().0).await {
         Some(_) if state == PeerState::Applying => return None,
         Some(log) => log,
-        // Without this report, PD would replace the Region by an empty one, and the data here would be removed. With an
-        // empty log, every other replica is preferred. A peer that cannot end its installation never leads.
+        // Without this report, PD would replace the Region by an empty one, and the data here would be
+        // removed. With an empty log, every other replica is preferred. A peer that cannot end its
+        // installation never leads.
         None if is_late => SurvivorState::default(),
         None => return None,
     };
     // A commit beyond the end of the log says that the peer has lost entries. No other peer reports this.
     let committed = if log.lost_entries { log.last_index + 1 } else { log.committed };
-    // PD compares the terms to find the newest log. The term of the last entry says that. The current term does not,
-    // because a peer learns it before it receives the entries.
+    // PD compares the terms to find the newest log. The term of the last entry says that. The current term
+    // does not, because a peer learns it before it receives the entries.
     let hard_state = HardState { term: log.last_term, vote: 0, commit: committed };
     let region = Some(peer.region().as_ref().clone());
     Some(PeerReport {
         raft_state: Some(RaftLocalState { hard_state: Some(hard_state), last_index: log.last_index }),
         region_state: Some(RegionLocalState { state: state.into(), region, ..RegionLocalState::default() }),
         is_force_leader: log.leads_without_majority,
-        // A merge ends only after all peers of both Regions have applied everything, so no peer has to catch up.
+        // A merge ends only after all peers of both Regions have applied everything, so no peer has to catch
+        // up.
         has_commit_merge: false,
         applied_index: peer.with_status(handle, |status| status.applied).unwrap_or_default(),
     })
@@ -297,7 +302,8 @@ mod tests {
         tokio::task::spawn_blocking(move || drop(runtime)).await.unwrap();
     }
 
-    /// The log that is reported of a peer without a group, whose Raft log is empty and whose record has this index and term.
+    /// The log that is reported of a peer without a group, whose Raft log is empty and whose record has this
+    /// index and term.
     async fn started_log(index: u64, term: u64) -> RaftLocalState {
         let dir = tempfile::tempdir().unwrap();
         let engine = Arc::new(MapEngine::open(dir.path()).unwrap());

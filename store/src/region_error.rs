@@ -124,7 +124,8 @@ pub fn of_refusal(region: &Region, refusal: ProposeError) -> RegionError {
     match refusal {
         ProposeError::NotLeader { leader } => not_leader(region, PeerId(leader)),
         ProposeError::StaleTerm { .. } | ProposeError::Unknown => stale_command(refusal.to_string()),
-        // A leadership transfer or a membership change takes only a moment. The client should retry, here or elsewhere.
+        // A leadership transfer or a membership change takes only a moment. The client should retry, here or
+        // elsewhere.
         ProposeError::Busy(
             Busy::Transferring | Busy::Resting | Busy::Listening | Busy::ChangingMembership,
         ) => Box::new(Error { message: refusal.to_string(), ..*not_leader(region, PeerId(0)) }),

@@ -1,9 +1,9 @@
 //! The Regions on a store, by ID and by range.
 //!
-//! A peer holds its range from before its record names the range until after its data is removed. This includes peers
-//! without data and peers that are being removed. No two peers hold the same key, and a peer removes and writes only
-//! keys that it holds. So no peer is created over a range that is still being removed, or that another Region here
-//! still holds.
+//! A peer holds its range from before its record names the range until after its data is removed. This
+//! includes peers without data and peers that are being removed. No two peers hold the same key, and a peer
+//! removes and writes only keys that it holds. So no peer is created over a range that is still being
+//! removed, or that another Region here still holds.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The roles of a store's clients, from the section `security.roles`. Without it, each client that can connect may do all
-//! that the store serves.
+//! The roles of a store's clients, from the section `security.roles`. Without it, each client that can
+//! connect may do all that the store serves.
 
 use std::sync::Arc;
 

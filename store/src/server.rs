@@ -19,8 +19,9 @@ use tracing::{debug, info, warn};
 
 use crate::roles::ClientCertificate;
 
-/// Interval between two pings on a quiet HTTP/2 connection. If the other side does not answer within [`PING_TIMEOUT`],
-/// the connection is closed. Otherwise a client that was stopped or cut off would hold its connection forever.
+/// Interval between two pings on a quiet HTTP/2 connection. If the other side does not respond within
+/// [`PING_TIMEOUT`], the connection is closed. Otherwise a client that was stopped or cut off would hold its
+/// connection forever.
 const PING: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest time until a client has begun to speak, and until TLS has checked its certificate.
@@ -156,8 +157,8 @@ mod tests {
         let health = tonic_health::server::health_reporter().1;
         let app = grpc(tonic::service::Routes::new(health));
         let request = Request::builder().method("POST").uri(path).header("content-type", "application/grpc");
-        let answer = app.oneshot(request.body(axum::body::Body::empty()).unwrap()).await.unwrap();
-        let header = |name| answer.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
+        let response = app.oneshot(request.body(axum::body::Body::empty()).unwrap()).await.unwrap();
+        let header = |name| response.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
         (header("grpc-status"), header("grpc-message").unwrap_or_default())
     }
 

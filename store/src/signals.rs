@@ -1,5 +1,5 @@
-//! Sets of Regions that need some work, with notifications. A set contains each Region at most once, so the number of
-//! Regions limits its size.
+//! Sets of Regions that need some work, with notifications. A set contains each Region at most once, so the
+//! number of Regions limits its size.
 
 use std::collections::HashSet;
 

@@ -25,8 +25,8 @@ pub enum At {
     Half,
 }
 
-/// Scans Regions that are too large, or whose size or buckets are not known exactly, and splits those that are too large.
-/// Runs until dropped.
+/// Scans Regions that are too large, or whose size or buckets are not known exactly, and splits those that
+/// are too large. Runs until dropped.
 pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client) {
     let mut looks = tokio::time::interval(core.tuning.split_check);
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -113,8 +113,8 @@ async fn scan(
     scan.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
 
-/// Splits a Region at these keys: gets IDs from PD, proposes the splits to the Region's log, and reports them to PD. The
-/// caller must hold the Region's `AdminTurn`.
+/// Splits a Region at these keys: gets IDs from PD, proposes the splits to the Region's log, and reports them
+/// to PD. The caller must hold the Region's `AdminTurn`.
 pub async fn split(
     core: &Arc<StoreCore>,
     pd: &pd_client::Client,

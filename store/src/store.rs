@@ -25,7 +25,7 @@ use crate::boot::{self, BootError, until_pd_responds};
 use crate::debug::DebugService;
 use crate::engine::{Engine, MapEngine};
 use crate::heartbeat::{self, Disk, unix_seconds};
-use crate::ident::{DataDir, FolderError};
+use crate::ident::{DataDir, DirectoryError};
 use crate::inbound::InboundFilter;
 use crate::raw::RawService;
 use crate::readiness::{self, Readiness};
@@ -35,14 +35,15 @@ use crate::{
     STORE_VERSION, StoreConfig, StoreCore, StoreId, Tuning, leadership, lifecycle, merger, server, splitter,
 };
 
-/// Most bytes in a request. The Go client puts up to 128 commands into one message, each with a value of up to 8 MiB. A
-/// somewhat larger value still arrives, so that the client receives `RaftEntryTooLarge` and not a broken stream.
+/// Most bytes in a request. The Go client puts up to 128 commands into one message, each with a value of up
+/// to 8 MiB. A somewhat larger value still arrives, so that the client receives `RaftEntryTooLarge` and not a
+/// broken stream.
 const MAX_REQUEST_BYTES: usize = 136 * (8 << 20);
-/// Most bytes in a response. This is enough for the largest response of one command (`raw/read.rs`) and the others in the
-/// same message.
-const MAX_ANSWER_BYTES: usize = 128 << 20;
-/// Longest time for which a store that stops tries to transfer its leaders. A transfer takes milliseconds if it is
-/// possible at all. If the other stores stop too, a longer wait does not help.
+/// Most bytes in a response. This is enough for the largest response of one command (`raw/read.rs`) and the
+/// others in the same message.
+const MAX_RESPONSE_BYTES: usize = 128 << 20;
+/// Longest time for which a store that stops tries to transfer its leaders. A transfer takes milliseconds if
+/// it is possible at all. If the other stores stop too, a longer wait does not help.
 const TRANSFERS_WITHIN: Duration = Duration::from_secs(1);
 /// Most leaders that are transferred at the same time.
 const TRANSFERS_MAX: usize = 32;
@@ -61,8 +62,8 @@ pub enum StoreError {
     Task(#[from] tokio::task::JoinError),
 }
 
-/// A store that has its directory and its addresses, but is not connected to PD yet. So errors in these settings are
-/// reported before any waiting.
+/// A store that has its directory and its addresses, but is not connected to PD yet. So errors in these
+/// settings are reported before any waiting.
 pub struct Prepared {
     config: StoreConfig,
     dir: DataDir,
@@ -87,16 +88,16 @@ pub struct Store {
 impl StoreError {
     /// Whether PD has removed the store permanently. It then does not start, but this is not a fault.
     pub fn is_removal(&self) -> bool {
-        matches!(self, Self::Boot(BootError::Folder(FolderError::Removed { .. })))
+        matches!(self, Self::Boot(BootError::Directory(DirectoryError::Removed { .. })))
     }
 }
 
 impl Prepared {
     /// Locks the directory and binds the addresses.
     pub async fn new(config: StoreConfig) -> Result<Self, StoreError> {
-        let folder = config.data_dir.clone();
+        let directory = config.data_dir.clone();
         let dir =
-            tokio::task::spawn_blocking(move || DataDir::open(&folder)).await?.map_err(BootError::from)?;
+            tokio::task::spawn_blocking(move || DataDir::open(&directory)).await?.map_err(BootError::from)?;
         let (listener, bound) = server::bind("addr", &config.addr).await.map_err(StoreError::Listen)?;
         let status = match config.status_addr.as_str() {
             "" => None,
@@ -168,7 +169,7 @@ impl Store {
             };
             tasks.spawn(server::serve(listener, tls.clone(), status::router(pages), stop.clone()));
         }
-        let disk = Disk { folder: config.data_dir.clone(), capacity_bytes: config.capacity_bytes };
+        let disk = Disk { directory: config.data_dir.clone(), capacity_bytes: config.capacity_bytes };
         tasks.spawn(readiness::follow(core.clone(), addresses.clone(), readiness, tls));
         tasks.spawn(addresses.follow(pd.clone()));
         tasks.spawn(lifecycle::run(core.clone(), pd.clone(), to_create));
@@ -263,7 +264,7 @@ fn grpc(
 ) -> axum::Router {
     let raw = TikvServer::new(RawService::new(core.clone()))
         .max_decoding_message_size(MAX_REQUEST_BYTES)
-        .max_encoding_message_size(MAX_ANSWER_BYTES);
+        .max_encoding_message_size(MAX_RESPONSE_BYTES);
     let (_, health) = tonic_health::server::health_reporter();
     let routes = tonic::service::Routes::new(raw)
         .add_service(net::service(inbound_filter, handshake))

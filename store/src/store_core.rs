@@ -62,7 +62,8 @@ impl StoreCore {
         })
     }
 
-    /// Connects the store with its Raft runtime, whose log already has the groups in `logged`. Call this only once.
+    /// Connects the store with its Raft runtime, whose log already has the groups in `logged`. Call this only
+    /// once.
     pub fn attach(&self, handle: Handle, logged: impl IntoIterator<Item = u64>) {
         self.logged.lock().extend(logged.into_iter().map(RegionId));
         // A second call would mean a second runtime on the same log, which the log's lock prevents.
@@ -74,7 +75,8 @@ impl StoreCore {
         self.newest_timestamp.load(Ordering::Relaxed)
     }
 
-    /// Notes a timestamp that a client has sent. The highest number stands for "the newest data" and is no timestamp.
+    /// Notes a timestamp that a client has sent. The highest number stands for "the newest data" and is no
+    /// timestamp.
     pub fn saw_timestamp(&self, timestamp: u64) {
         if timestamp != u64::MAX {
             self.newest_timestamp.fetch_max(timestamp, Ordering::Relaxed);
@@ -124,7 +126,8 @@ impl StoreCore {
         self.logged.lock().remove(&region);
     }
 
-    /// Proposes a command to the Region's log. Returns once this store has applied it, or why it has no effect.
+    /// Proposes a command to the Region's log. Returns once this store has applied it, or why it has no
+    /// effect.
     pub(crate) async fn propose(&self, region: RegionId, body: Body) -> Result<(), String> {
         let handle = self.handle().ok_or("not started")?;
         let data = Command { body: Some(body) }.encode_to_vec();
@@ -137,7 +140,8 @@ impl StoreCore {
         Err(error.message)
     }
 
-    /// The record of a peer that is being removed. It keeps the last epoch and what was merged into the Region.
+    /// The record of a peer that is being removed. It keeps the last epoch and what was merged into the
+    /// Region.
     pub(crate) fn dying_state(&self, peer: &Peer) -> io::Result<RegionState> {
         let known = self.states.get(peer.region_id())?.unwrap_or_default();
         Ok(RegionState {
@@ -156,8 +160,9 @@ impl StoreCore {
         Ok(peer.filter(|_| into.is_some_and(|into| into.id == target.0)))
     }
 
-    /// Ends the peer here of `source`, which was merged into `target`, and gives its range to the target's peer. Adds its
-    /// record to `batch`. Once the batch is durable, the caller must mark the returned peer for removal.
+    /// Ends the peer here of `source`, which was merged into `target`, and gives its range to the target's
+    /// peer. Adds its record to `batch`. Once the batch is durable, the caller must mark the returned peer
+    /// for removal.
     pub(crate) fn end_merged(
         &self,
         source: RegionId,
@@ -179,19 +184,19 @@ impl StoreCore {
         Ok(Some(peer))
     }
 
-    /// Marks a peer for removal. The mark is on the peer and not on its Region, because a newer peer of the Region may
-    /// be here before the mark is handled.
+    /// Marks a peer for removal. The mark is on the peer and not on its Region, because a newer peer of the
+    /// Region may be here before the mark is handled.
     pub fn mark_for_removal(&self, peer: &Peer) {
         peer.mark_for_removal();
         self.signals.to_remove.add(peer.region_id());
     }
 
-    /// Returns the record of a new Region here, which must be written together with its parent's. Returns `None` if the
-    /// Region must not start here.
+    /// Returns the record of a new Region here, which must be written together with its parent's. Returns
+    /// `None` if the Region must not start here.
     ///
-    /// A new peer of the parent can start with a snapshot from before an old split, and then apply that split from the
-    /// log. By then, the store may have a later record of the split's new Region. Only the record of an earlier peer
-    /// that was removed, or of one that never started, may be replaced.
+    /// A new peer of the parent can start with a snapshot from before an old split, and then apply that split
+    /// from the log. By then, the store may have a later record of the split's new Region. Only the record of
+    /// an earlier peer that was removed, or of one that never started, may be replaced.
     pub(crate) fn split_off(&self, part: Region, parent: &Region) -> io::Result<Option<RegionState>> {
         let region = RegionId(part.id);
         let Some(own) = peer_on(&part, self.id).map(|peer| PeerId(peer.id)) else {
@@ -211,8 +216,8 @@ impl StoreCore {
                 return Ok(None);
             }
         }
-        // The parent holds its whole range until the split is applied, so no other peer can take a part of it in
-        // between.
+        // The parent holds its whole range until the split is applied, so no other peer can take a part of it
+        // in between.
         let held = self.regions.held(RegionId(parent.id));
         if !held.is_some_and(|held| held.covers(&KeyRange::of(&part))) {
             error!(store = %self.id, %region, parent = parent.id, "a split includes keys that its region does not hold on this store");
@@ -221,8 +226,8 @@ impl StoreCore {
         Ok(Some(new_region_state(part, own)))
     }
 
-    /// Call this after a split's batch was written. The parent shrinks and the new peers start. If this store leads the
-    /// parent, the new peers here campaign at once.
+    /// Call this after a split's batch was written. The parent shrinks and the new peers start. If this store
+    /// leads the parent, the new peers here campaign at once.
     pub(crate) fn split_applied(
         self: &Arc<Self>,
         parent: &Arc<Peer>,
@@ -242,7 +247,8 @@ impl StoreCore {
         let split = self.regions.split(parent.region_id(), KeyRange::of(&rest), &made);
         parent.set_region(Arc::new(rest));
         if let Err(held) = split {
-            // `split_off` has checked that this cannot happen. Without their ranges, the new peers must not start.
+            // `split_off` has checked that this cannot happen. Without their ranges, the new peers must not
+            // start.
             error!(store = %self.id, region = %parent.region_id(), %held, "a split overlaps an unexpected region");
             return;
         }
@@ -261,12 +267,13 @@ impl StoreCore {
                 }
             }
         }
-        // All are signalled together, because PD should not know of the smaller parent before it knows of the new
-        // Regions.
+        // All are signalled together, because PD should not know of the smaller parent before it knows of the
+        // new Regions.
         self.signals.changed.add_all(made.iter().map(|peer| peer.region_id()).chain([parent.region_id()]));
     }
 
-    /// Call this once a snapshot is installed and its record is durable. Keys outside its Region are free from now on.
+    /// Call this once a snapshot is installed and its record is durable. Keys outside its Region are free
+    /// from now on.
     pub(crate) fn installed(&self, peer: &Peer, region: Region) {
         let range = KeyRange::of(&region);
         peer.set_region(Arc::new(region));

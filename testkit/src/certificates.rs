@@ -17,26 +17,26 @@ pub const VALID: [i64; 2] = [-1, 365];
 
 /// A certificate authority, with the directory for its files.
 pub struct Authority {
-    folder: PathBuf,
+    directory: PathBuf,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Authority {
-    pub fn new(folder: &Path, name: &str) -> Result<Authority> {
-        let folder = folder.join(name);
-        std::fs::create_dir_all(&folder)?;
+    pub fn new(directory: &Path, name: &str) -> Result<Authority> {
+        let directory = directory.join(name);
+        std::fs::create_dir_all(&directory)?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)?;
-        let authority = Authority { folder, issuer };
+        let authority = Authority { directory, issuer };
         std::fs::write(authority.certificate(), authority.issuer.pem())?;
         Ok(authority)
     }
 
     /// The file with the certificate of the authority.
     pub fn certificate(&self) -> PathBuf {
-        self.folder.join("ca.pem")
+        self.directory.join("ca.pem")
     }
 
     /// Makes a certificate for this common name and for 127.0.0.1. Its files have the name `file`.
@@ -49,7 +49,8 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, common_name);
         (params.not_before, params.not_after) = (at(from), at(until));
         let own = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let (cert, key) = (self.folder.join(format!("{file}.pem")), self.folder.join(format!("{file}.key")));
+        let (cert, key) =
+            (self.directory.join(format!("{file}.pem")), self.directory.join(format!("{file}.key")));
         std::fs::write(&cert, params.signed_by(&own, &self.issuer)?.pem())?;
         std::fs::write(&key, own.serialize_pem())?;
         Ok(Settings { ca: self.certificate(), cert, key, ..Settings::default() })

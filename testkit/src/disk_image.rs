@@ -14,18 +14,18 @@ const FILL_BYTES: usize = 1 << 20;
 /// A mounted disk. It is unmounted when dropped.
 #[derive(Debug)]
 pub struct DiskImage {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl DiskImage {
-    /// Creates a disk of `bytes` and mounts it at `folder`, which is created.
-    pub fn mount(folder: &Path, bytes: u64) -> Result<Self> {
-        let image = folder.with_added_extension("image");
+    /// Creates a disk of `bytes` and mounts it at `directory`, which is created.
+    pub fn mount(directory: &Path, bytes: u64) -> Result<Self> {
+        let image = directory.with_added_extension("image");
         File::create(&image)?.set_len(bytes)?;
-        fs::create_dir_all(folder)?;
+        fs::create_dir_all(directory)?;
         run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
-        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(folder))?;
-        Ok(Self { folder: folder.to_path_buf() })
+        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(directory))?;
+        Ok(Self { directory: directory.to_path_buf() })
     }
 
     /// Writes a file until the disk is full. A second call also takes the space that was freed meanwhile.
@@ -48,23 +48,24 @@ impl DiskImage {
         fs::remove_file(self.filler()).context("removing the filler")
     }
 
-    /// Blocks all writes and syncs for a while. A shell thaws the disk, so that it does not stay frozen if this process dies.
+    /// Blocks all writes and syncs for a while. A shell thaws the disk, so that it does not stay frozen if
+    /// this process dies.
     pub async fn stall(&self, length: Duration) -> Result<()> {
         let mut shell = Command::new("sh");
         shell.args(["-c", r#"trap '' INT TERM; fsfreeze -f "$0" && sleep "$1"; fsfreeze -u "$0""#]);
-        shell.arg(&self.folder).arg(length.as_secs_f64().to_string());
+        shell.arg(&self.directory).arg(length.as_secs_f64().to_string());
         tokio::task::spawn_blocking(move || run(&mut shell)).await?
     }
 
     fn filler(&self) -> PathBuf {
-        self.folder.join("lost+found/filler")
+        self.directory.join("lost+found/filler")
     }
 }
 
 impl Drop for DiskImage {
     fn drop(&mut self) {
         // A lazy unmount, since a process of the test may still have open files there.
-        let _ = run(Command::new("umount").arg("--lazy").arg(&self.folder));
+        let _ = run(Command::new("umount").arg("--lazy").arg(&self.directory));
     }
 }
 

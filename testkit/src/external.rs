@@ -1,18 +1,18 @@
-//! External programs that some tests need. If one is missing, its tests are skipped with a message that names the
-//! Debian package. With `CI=true`, they fail instead.
+//! External programs that some tests need. If one is missing, its tests are skipped with a message that names
+//! the Debian package. With `CI=true`, they fail instead.
 
 use std::process::{Command, Stdio};
 
 use anyhow::{Result, bail};
 
-/// Checks whether a program is installed, by running `question`, for example `promtool --version`. If it returns false,
-/// it has printed that the test is skipped, and the caller should return.
+/// Checks whether a program is installed, by running `question`, for example `promtool --version`. If it
+/// returns false, it has printed that the test is skipped, and the caller should return.
 ///
 /// # Errors
 ///
 /// If the program is missing and `CI=true`.
 pub fn has(question: &[&str], package: &str) -> Result<bool> {
-    if answers(question) {
+    if responds(question) {
         return Ok(true);
     }
     eprintln!("skipped: {}", reason_to_skip(question, package, is_ci())?);
@@ -24,7 +24,7 @@ pub fn is_ci() -> bool {
     std::env::var("CI").as_deref() == Ok("true")
 }
 
-fn answers(question: &[&str]) -> bool {
+fn responds(question: &[&str]) -> bool {
     let Some((program, arguments)) = question.split_first() else { return false };
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -32,8 +32,8 @@ fn answers(question: &[&str]) -> bool {
 }
 
 fn reason_to_skip(question: &[&str], package: &str, is_ci: bool) -> Result<String> {
-    // For `--version`, the name of the program is enough. Otherwise the message quotes the whole command, because only
-    // that part of the program may be missing.
+    // For `--version`, the name of the program is enough. Otherwise the message quotes the whole command,
+    // because only that part of the program may be missing.
     let name = match question {
         [program, "--version"] => (*program).to_string(),
         words => format!("`{}`", words.join(" ")),
@@ -47,14 +47,14 @@ fn reason_to_skip(question: &[&str], package: &str, is_ci: bool) -> Result<Strin
 
 #[cfg(test)]
 mod tests {
-    use super::{answers, reason_to_skip};
+    use super::{reason_to_skip, responds};
 
     #[test]
     fn a_missing_program_skips_a_test_and_fails_ci() {
         let question = ["no-such-program", "--version"];
-        assert!(!answers(&question));
-        assert!(!answers(&["sh", "-c", "exit 1"]));
-        assert!(answers(&["sh", "-c", "exit 0"]));
+        assert!(!responds(&question));
+        assert!(!responds(&["sh", "-c", "exit 1"]));
+        assert!(responds(&["sh", "-c", "exit 0"]));
         let refused = reason_to_skip(&question, "some-package", true).unwrap_err().to_string();
         assert_eq!(reason_to_skip(&question, "some-package", false).unwrap(), refused);
         assert_eq!(refused, "no-such-program is missing: install the Debian package some-package");

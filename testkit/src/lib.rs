@@ -1,5 +1,6 @@
-//! The one harness for real processes, which the tests of all crates, the playground and the benchmarks share. It starts
-//! members, stores, TiKV and TiDB on loopback, causes faults and watches the results. It knows none of the server's code.
+//! The one harness for real processes, which the tests of all crates, the playground and the benchmarks
+//! share. It starts members, stores, TiKV and TiDB on loopback, causes faults and watches the results. It
+//! knows none of the server's code.
 
 pub mod bad_days;
 pub mod certificates;

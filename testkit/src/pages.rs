@@ -1,4 +1,5 @@
-//! Simulates open dashboard pages. Each page reads a stream of events, and HTTP calls arrive at a constant rate.
+//! Simulates open dashboard pages. Each page reads a stream of events, and HTTP calls arrive at a constant
+//! rate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,9 +55,9 @@ impl Events {
             request = request.header("last-event-id", last);
         }
         let client: Client<HttpConnector, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
-        let answer = timeout(TIMEOUT, client.request(request.body(Empty::new())?)).await??;
-        ensure!(answer.status() == StatusCode::OK, "{url}: {}", answer.status());
-        Ok(Events { body: answer.into_body(), read: String::new(), newest: BTreeMap::new() })
+        let response = timeout(TIMEOUT, client.request(request.body(Empty::new())?)).await??;
+        ensure!(response.status() == StatusCode::OK, "{url}: {}", response.status());
+        Ok(Events { body: response.into_body(), read: String::new(), newest: BTreeMap::new() })
     }
 
     /// Returns the next event and skips comments.
@@ -78,8 +79,8 @@ impl Events {
         }
     }
 
-    /// Returns the first event of this kind for which `wanted` holds. The last received event counts too, because PD
-    /// does not repeat unchanged data.
+    /// Returns the first event of this kind for which `wanted` holds. The last received event counts too,
+    /// because PD does not repeat unchanged data.
     pub async fn wait_for(&mut self, kind: &str, wanted: impl Fn(&Value) -> bool) -> Result<PageEvent> {
         if let Some(reported) = self.newest.get(kind).filter(|event| wanted(&event.data)) {
             return Ok(reported.clone());
@@ -108,8 +109,8 @@ fn parse(text: &str) -> Result<Option<PageEvent>> {
 #[derive(Debug, Default)]
 pub struct Count {
     pub events: AtomicU64,
-    /// Calls answered with status 200.
-    pub answered: AtomicU64,
+    /// Calls served with status 200.
+    pub responded: AtomicU64,
     /// Calls refused with status 503.
     pub shed: AtomicU64,
 }
@@ -173,11 +174,11 @@ async fn call(url: String, calls_per_s: u64, count: Arc<Count>, stop: Arc<Atomic
         let (client, count) = (client.clone(), count.clone());
         let address = format!("{url}{path}").parse()?;
         calls.spawn(async move {
-            let answer = timeout(TIMEOUT, client.get(address)).await??;
-            let status = answer.status();
-            timeout(TIMEOUT, answer.into_body().collect()).await??;
+            let response = timeout(TIMEOUT, client.get(address)).await??;
+            let status = response.status();
+            timeout(TIMEOUT, response.into_body().collect()).await??;
             match status {
-                StatusCode::OK => count.answered.fetch_add(1, Relaxed),
+                StatusCode::OK => count.responded.fetch_add(1, Relaxed),
                 StatusCode::SERVICE_UNAVAILABLE => count.shed.fetch_add(1, Relaxed),
                 other => anyhow::bail!("{path}: {other}"),
             };

@@ -35,7 +35,7 @@ impl BenchedServer {
     pub async fn of_tls(member: &Member, tls: Tls) -> Result<Self> {
         let address = member.client_url().trim_start_matches("http://").to_string();
         let pid = member.process().pid().context("the member does not run")?;
-        eventually("an answer of the member", TIMEOUT, async || {
+        eventually("a response of the member", TIMEOUT, async || {
             BenchedServer::find(address.clone(), pid, tls.clone()).await
         })
         .await

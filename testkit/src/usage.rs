@@ -11,7 +11,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Clock ticks per second in `/proc/<pid>/stat` (USER_HZ, always 100 on Linux).
 const TICKS_PER_S: f64 = 100.0;
 
-/// Returns the CPU time that the process has used so far, user and system, in seconds. 0 if the process has ended.
+/// Returns the CPU time that the process has used so far, user and system, in seconds. 0 if the process has
+/// ended.
 pub fn cpu_s(pid: u32) -> f64 {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     // The command name may contain spaces, so fields are counted from the last parenthesis.
@@ -49,8 +50,8 @@ const IDLE_FOR: Duration = Duration::from_secs(1);
 /// A server that is not idle after this time is measured as it is.
 const IDLE_WITHIN: u32 = 60;
 
-/// Waits until the process is idle, for example because everything is written to its files. Returns the CPU time that it
-/// has used until then, in seconds.
+/// Waits until the process is idle, for example because everything is written to its files. Returns the CPU
+/// time that it has used until then, in seconds.
 pub async fn cpu_s_once_idle(pid: u32) -> f64 {
     let mut before = cpu_s(pid);
     for _ in 0..IDLE_WITHIN {
@@ -85,7 +86,8 @@ fn memory_bytes(pid: u32, name: &str) -> u64 {
     kb.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
 }
 
-/// Lets this process open as many files as the system allows, and returns their number. The server does the same.
+/// Lets this process open as many files as the system allows, and returns their number. The server does the
+/// same.
 pub fn take_descriptors() -> Result<u64> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;

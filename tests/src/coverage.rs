@@ -1,5 +1,5 @@
-//! Finds out which of tikv/pd's routes, RPCs and commands exist here, by asking a running member and `pd-ctl`. The requests
-//! have unknown IDs and empty bodies, so they change nothing that later requests need.
+//! Finds out which of tikv/pd's routes, RPCs and commands exist here, by asking a running member and
+//! `pd-ctl`. The requests have unknown IDs and empty bodies, so they change nothing that later requests need.
 
 use std::time::Duration;
 
@@ -67,7 +67,8 @@ pub async fn routes(base: &str) -> Result<Coverage> {
     Ok(coverage)
 }
 
-/// Returns method and path of a request for a route. `None` if it belongs to another port or program, such as TiDB Dashboard.
+/// Returns method and path of a request for a route. `None` if it belongs to another port or program, such as
+/// TiDB Dashboard.
 fn request(name: &str) -> Option<(&str, String)> {
     let (methods, template) = name.split_once(' ')?;
     if template.contains(" (") || template.contains(", ") || template.starts_with("/dashboard/api/") {
@@ -119,8 +120,8 @@ pub async fn rpcs(base: &str) -> Result<Coverage> {
     Ok(coverage)
 }
 
-/// Asks `pd-ctl` for help on each command. The usage line must name every word, because a command group shows its own
-/// help for a word that it mistakes for an argument.
+/// Asks `pd-ctl` for help on each command. The usage line must name every word, because a command group shows
+/// its own help for a word that it mistakes for an argument.
 pub fn commands() -> Result<Coverage> {
     let exists = |command: &str| -> Result<bool> {
         let words = literal_words(command);

@@ -1,4 +1,5 @@
-//! Code that several test programs share: mock stores, replays of recorded traffic, power cuts and switches from tikv/pd.
+//! Code that several test programs share: mock stores, replays of recorded traffic, power cuts and switches
+//! from tikv/pd.
 
 pub mod coverage;
 pub mod format_1;

@@ -19,8 +19,8 @@ const TRIES: usize = 5;
 /// Asks one member for all members. Returns their names, and whether each is a learner.
 pub async fn roles_at(url: &str) -> Result<BTreeMap<String, bool>> {
     let mut client = ClusterClient::connect(url.to_string()).await?;
-    let answer = client.member_list(MemberListRequest { linearizable: false }).await?.into_inner();
-    Ok(answer.members.into_iter().map(|member| (member.name, member.is_learner)).collect())
+    let response = client.member_list(MemberListRequest { linearizable: false }).await?.into_inner();
+    Ok(response.members.into_iter().map(|member| (member.name, member.is_learner)).collect())
 }
 
 /// Waits until the leader reports exactly these voters and learners.
@@ -44,8 +44,8 @@ pub async fn leader_url(cluster: &Cluster) -> Result<String> {
     leader.client_urls.into_iter().next().context("a leader without a URL")
 }
 
-/// Returns the index of the leader as soon as all running members report the same one. After a change of leader, a
-/// member may report the old one for a moment.
+/// Returns the index of the leader as soon as all running members report the same one. After a change of
+/// leader, a member may report the old one for a moment.
 pub async fn leader(cluster: &Cluster) -> Result<usize> {
     eventually("one leader, by the word of all members", TIMEOUT, async || {
         let mut named = BTreeSet::new();
@@ -59,8 +59,8 @@ pub async fn leader(cluster: &Cluster) -> Result<usize> {
     .await
 }
 
-/// Runs `part` with the index of the leader. If the leader changes meanwhile, as it can on a busy machine, the result
-/// proves nothing and `part` runs again. So `part` must be able to start over.
+/// Runs `part` with the index of the leader. If the leader changes meanwhile, as it can on a busy machine,
+/// the result proves nothing and `part` runs again. So `part` must be able to start over.
 pub async fn under_one_leader<T>(cluster: &Cluster, part: impl AsyncFn(usize) -> Result<T>) -> Result<T> {
     for _ in 0..TRIES {
         let place = leader(cluster).await?;

@@ -1,5 +1,5 @@
-//! Hundreds of stores in three zones without any data. They send heartbeats for Regions with TiDB's keys, and carry out
-//! transfers and changes of peers immediately.
+//! Hundreds of stores in three zones without any data. They send heartbeats for Regions with TiDB's keys, and
+//! carry out transfers and changes of peers immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,8 @@ const STORES_PER_CONNECTION: u64 = 25;
 const STORE_INTERVAL: Duration = Duration::from_secs(3);
 const REGION_INTERVAL_S: u64 = 15;
 
-/// Stores have the IDs from 1 on. Store 1 is in zone `z1`, store 2 in `z2`, and so on, and each has its own host.
+/// Stores have the IDs from 1 on. Store 1 is in zone `z1`, store 2 in `z2`, and so on, and each has its own
+/// host.
 pub struct MockStores {
     shared: Arc<Shared>,
     _tasks: JoinSet<()>,

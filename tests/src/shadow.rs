@@ -1,4 +1,5 @@
-//! The test of `pd-server --shadow`. CI runs it with our own server in the place of tikv/pd, and `make test-real` with the real one.
+//! The test of `pd-server --shadow`. CI runs it with our own server in the place of tikv/pd, and
+//! `make test-real` with the real one.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -67,7 +68,8 @@ pub async fn watch_a_group_of(program: &Path) -> Result<()> {
     let members = json(&old, "member").await?;
     ensure!(members["members"].as_array().is_some_and(|all| all.len() == 3), "{members}");
 
-    // The shadow follows changes, also without the member that it was started with, and reports what they would cause.
+    // The shadow follows changes, also without the member that it was started with, and reports what they
+    // would cause.
     cluster.member(follower).kill()?;
     let label = format!("store label {store} zone=z9");
     for change in [
@@ -105,8 +107,8 @@ fn start(cluster: &Cluster, old: &str, url: &str) -> Result<Process> {
     let start = Start {
         program: binaries::pd_server()?,
         arguments: ["--shadow", old, "--client-urls", url].map(str::to_owned).to_vec(),
-        log: cluster.folder().join("shadow.log"),
-        folder: cluster.folder().to_path_buf(),
+        log: cluster.directory().join("shadow.log"),
+        directory: cluster.directory().to_path_buf(),
     };
     let mut shadow = Process::new("shadow", start);
     shadow.start()?;
@@ -150,7 +152,8 @@ async fn settled(old: &str) -> Result<BTreeMap<u64, u64>> {
     Ok(replicas)
 }
 
-/// Each record that only a client's write would change. A store's record lacks the time of its last heartbeat.
+/// Each record that only a client's write would change. A store's record lacks the time of its last
+/// heartbeat.
 async fn records(url: &str) -> Result<BTreeMap<String, String>> {
     let mut records = BTreeMap::new();
     for record in OldGroup::connect(url).await?.records().await? {

@@ -1,5 +1,5 @@
-//! A client that stops reading. Its connection stays open with large flow-control windows, and nobody reads from the
-//! socket.
+//! A client that stops reading. Its connection stays open with large flow-control windows, and nobody reads
+//! from the socket.
 
 use std::io;
 use std::pin::Pin;

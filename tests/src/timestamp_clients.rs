@@ -1,5 +1,5 @@
-//! Clients that continuously request timestamps and IDs. At the end, this module checks that timestamps increased
-//! across all clients, and that nothing was given out twice.
+//! Clients that continuously request timestamps and IDs. At the end, this module checks that timestamps
+//! increased across all clients, and that nothing was given out twice.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ struct ReceivedNumbers {
 #[derive(Default)]
 struct ClientState {
     stop: AtomicBool,
-    answered: AtomicU64,
+    responded: AtomicU64,
     /// The highest timestamp that any client has received.
     highest: AtomicU64,
     /// The longest wait for a timestamp and an ID, in ms.
@@ -68,16 +68,17 @@ impl TimestampClients {
         Ok(TimestampClients { shared, clients })
     }
 
-    /// Waits until the clients have received `count` further responses in total. Fails if a client has given up.
+    /// Waits until the clients have received `count` further responses in total. Fails if a client has given
+    /// up.
     pub async fn further(&mut self, count: u64) -> Result<()> {
-        let goal = self.shared.answered.load(Ordering::Relaxed) + count;
+        let goal = self.shared.responded.load(Ordering::Relaxed) + count;
         let deadline = Instant::now() + TIMEOUT;
-        while self.shared.answered.load(Ordering::Relaxed) < goal {
+        while self.shared.responded.load(Ordering::Relaxed) < goal {
             if let Some(gave_up) = self.clients.try_join_next() {
                 gave_up??;
             }
-            let answered = self.shared.answered.load(Ordering::Relaxed);
-            ensure!(Instant::now() < deadline, "{answered} answers, waiting for {goal}");
+            let responded = self.shared.responded.load(Ordering::Relaxed);
+            ensure!(Instant::now() < deadline, "{responded} responses, waiting for {goal}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Ok(())
@@ -108,8 +109,8 @@ impl TimestampClients {
     }
 }
 
-/// Requests timestamps and IDs until it is stopped. Each timestamp must be higher than all that any client had received
-/// before the request.
+/// Requests timestamps and IDs until it is stopped. Each timestamp must be higher than all that any client
+/// had received before the request.
 async fn take(client: Client, in_blocks: bool, shared: Arc<ClientState>) -> Result<ReceivedNumbers> {
     let mut taken = ReceivedNumbers::default();
     while !shared.stop.load(Ordering::Relaxed) {
@@ -118,7 +119,7 @@ async fn take(client: Client, in_blocks: bool, shared: Arc<ClientState>) -> Resu
         let range = client.get_timestamps(if in_blocks { BLOCK } else { 1 }).await?;
         let versions: Vec<u64> = range.iter().map(Timestamp::version).collect();
         let (first, last) = (versions[0], versions[versions.len() - 1]);
-        ensure!(first > floor, "timestamp {first} was given after {floor} had been answered");
+        ensure!(first > floor, "timestamp {first} was given after {floor} had been served");
         shared.highest.fetch_max(last, Ordering::SeqCst);
         taken.timestamps.extend(versions);
         if in_blocks {
@@ -131,7 +132,7 @@ async fn take(client: Client, in_blocks: bool, shared: Arc<ClientState>) -> Resu
             }
         }
         shared.longest_ms.fetch_max(asked.elapsed().as_millis() as u64, Ordering::Relaxed);
-        shared.answered.fetch_add(1, Ordering::Relaxed);
+        shared.responded.fetch_add(1, Ordering::Relaxed);
         if let pause_ms @ 1.. = shared.pause_ms.load(Ordering::Relaxed) {
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         }

@@ -1,8 +1,8 @@
 //! Writers that continue through every fault, and a record of the values that must be readable afterwards.
 //!
-//! A write is acknowledged only when the client returns Ok. The stock client returns errors while leaders are missing.
-//! The writer then repeats the same value, and until it is acknowledged, a read may return it or not. An acknowledged
-//! value must be readable until a later write replaces it.
+//! A write is acknowledged only when the client returns Ok. The stock client returns errors while leaders are
+//! missing. The writer then repeats the same value, and until it is acknowledged, a read may return it or
+//! not. An acknowledged value must be readable until a later write replaces it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,9 +17,11 @@ use tokio::task::JoinSet;
 
 /// Pause before a failed call is repeated.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// Longest time until a value is acknowledged. It is longer than all elections and restarts of a test together.
+/// Longest time until a value is acknowledged. It is longer than all elections and restarts of a test
+/// together.
 const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(180);
-/// Time after which a writer whose calls all fail connects anew. It does so again until the next leader is elected.
+/// Time after which a writer whose calls all fail connects anew. It does so again until the next leader is
+/// elected.
 const NEW_CLIENT_AFTER: Duration = Duration::from_secs(3);
 /// Replicas of each key, PD's default.
 const REPLICAS: usize = 3;
@@ -154,8 +156,9 @@ impl Book {
         Ok(())
     }
 
-    /// Reads all keys from the local data of every store with a replica of them, whether it is the leader or not.
-    /// Repeats this until every key has its [`REPLICAS`] replicas, and all of them have applied the acknowledged value.
+    /// Reads all keys from the local data of every store with a replica of them, whether it is the leader or
+    /// not. Repeats this until every key has its [`REPLICAS`] replicas, and all of them have applied the
+    /// acknowledged value.
     ///
     /// # Errors
     ///
@@ -216,8 +219,8 @@ pub fn without_scheme(url: &str) -> &str {
     url.strip_prefix("http://").unwrap_or(url)
 }
 
-/// Repeats a call of the stock client until it succeeds, because the client gives up after about 1.5 s, and an election
-/// takes longer.
+/// Repeats a call of the stock client until it succeeds, because the client gives up after about 1.5 s, and
+/// an election takes longer.
 ///
 /// # Errors
 ///
@@ -238,8 +241,9 @@ where
 
 /// Like [`again`], for a cluster in which a store may have just died.
 ///
-/// `tikv-client` 0.4 forgets a Region's leader only after it has sent a request there. If it cannot connect to a new leader,
-/// because that store has just died, all its further calls for the Region fail. A new client asks PD again.
+/// `tikv-client` 0.4 forgets a Region's leader only after it has sent a request there. If it cannot connect
+/// to a new leader, because that store has just died, all its further calls for the Region fail. A new client
+/// asks PD again.
 async fn with_new_clients<T, F>(
     client: &mut RawClient,
     endpoints: &[String],

@@ -20,12 +20,13 @@ use crate::{Socket, Stream, Tls};
 const TLS_FIRST: u8 = 0x16;
 /// Most bytes that a connection keeps in memory although the client does not read them.
 const UNSENT_BYTES_MAX: usize = 16 << 10;
-/// Answer to a client that uses plain text where only TLS is served.
+/// Response to a client that uses plain text where only TLS is served.
 const NEEDS_TLS: &str = "this port serves TLS only: use https:// and a client certificate\n";
-/// Answer to a client that uses TLS where only plain text is served. Clients then report that this is no TLS. If the connection
-/// only ended, they would report a broken network.
+/// Response to a client that uses TLS where only plain text is served. Clients then report that this is no
+/// TLS. If the connection only ended, they would report a broken network.
 const NEEDS_PLAIN_TEXT: &str = "this port serves plain text only: use http://\n";
-/// Longest time for a refused client to read its answer, and most bytes of its request that are read meanwhile.
+/// Longest time for a refused client to read its response, and most bytes of its request that are read
+/// meanwhile.
 const CLOSED_WITHIN: Duration = Duration::from_secs(2);
 const REQUEST_BYTES_MAX: u64 = 1 << 20;
 
@@ -47,8 +48,8 @@ impl From<io::Error> for Refusal {
 }
 
 impl Tls {
-    /// Starts to serve a connection, within `limit`. Returns `None` if the client is refused. The log then names it, once a
-    /// minute for each address and reason.
+    /// Starts to serve a connection, within `limit`. Returns `None` if the client is refused. The log then
+    /// names it, once a minute for each address and reason.
     pub async fn accept(&self, stream: TcpStream, limit: Duration) -> Option<Stream> {
         let peer = crate::peer_address(&stream).ok();
         let client = || peer.map_or_else(String::new, |peer| peer.to_string());
@@ -90,11 +91,11 @@ impl Tls {
             // Boxed, so that connections without TLS need no memory for it.
             Some(configs) if uses_tls => Box::pin(handshake(stream, configs)).await,
             None if uses_tls => {
-                answer_plain_text(stream, NEEDS_PLAIN_TEXT).await?;
+                response_plain_text(stream, NEEDS_PLAIN_TEXT).await?;
                 Err(Refusal::TlsToPlainText)
             }
             Some(_) if !self.allows_plain_text() => {
-                answer_plain_text(stream, NEEDS_TLS).await?;
+                response_plain_text(stream, NEEDS_TLS).await?;
                 Err(Refusal::PlainTextToTls)
             }
             Some(_) | None => Ok(Stream::Plain(Socket(stream))),
@@ -124,19 +125,19 @@ async fn handshake(stream: TcpStream, configs: ServerConfigs) -> Result<Stream, 
     Err(refused.get().map_or(Refusal::Handshake(error), |name| Refusal::UnknownName(name.clone())))
 }
 
-/// Answers in HTTP/1. Clients of gRPC show this text or a part of it, too.
-async fn answer_plain_text(mut stream: TcpStream, text: &str) -> io::Result<()> {
-    let answer = format!(
+/// Responds in HTTP/1. Clients of gRPC show this text or a part of it, too.
+async fn response_plain_text(mut stream: TcpStream, text: &str) -> io::Result<()> {
+    let response = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{text}",
         text.len()
     );
-    stream.write_all(answer.as_bytes()).await?;
+    stream.write_all(response.as_bytes()).await?;
     close(stream).await;
     Ok(())
 }
 
-/// Closes a connection so that the client receives the last answer. If a part of its request stayed unread, the system would
-/// reset the connection, and the answer would be lost.
+/// Closes a connection so that the client receives the last response. If a part of its request stayed unread,
+/// the system would reset the connection, and the response would be lost.
 async fn close(mut stream: TcpStream) {
     let ended = async {
         stream.shutdown().await?;
@@ -174,16 +175,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_uses_tls_at_a_plain_port_gets_an_answer_in_http() {
+    async fn a_client_that_uses_tls_at_a_plain_port_gets_a_response_in_http() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         client.write_all(&[TLS_FIRST, 3, 1]).await.unwrap();
         client.shutdown().await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
         assert!(Tls::default().accept(stream, LIMIT).await.is_none());
-        let mut answer = String::new();
-        client.read_to_string(&mut answer).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 400") && answer.ends_with(NEEDS_PLAIN_TEXT), "{answer}");
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 400") && response.ends_with(NEEDS_PLAIN_TEXT), "{response}");
     }
 
     #[tokio::test]

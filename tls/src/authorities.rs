@@ -1,11 +1,12 @@
 //! Verifies a certificate against the trusted CAs.
 //!
-//! A certificate is accepted if webpki, the verifier of `rustls`, or OpenSSL accepts it, because each of them rejects some
-//! that Go, and so tikv/pd, accepts. webpki is asked first, because it is much faster. It rejects X.509 version 1, a CA's
-//! certificate used by a server, and P-521, among others. The CAs of the system are never loaded.
+//! A certificate is accepted if webpki, the verifier of `rustls`, or OpenSSL accepts it, because each of them
+//! rejects some that Go, and so tikv/pd, accepts. webpki is asked first, because it is much faster. It
+//! rejects X.509 version 1, a CA's certificate used by a server, and P-521, among others. The CAs of the
+//! system are never loaded.
 //!
-//! webpki ignores the `keyUsage` of every CA, and whether a trusted certificate is a CA at all, so it receives only the
-//! certificates that may issue others.
+//! webpki ignores the `keyUsage` of every CA, and whether a trusted certificate is a CA at all, so it
+//! receives only the certificates that may issue others.
 
 use std::sync::Arc;
 
@@ -26,12 +27,14 @@ use crate::explanation::{self, fault};
 use crate::issuer::{CLIENT_AUTH, SERVER_AUTH, may_issue};
 use crate::signatures::public_key;
 
-/// How many certificates after the first one OpenSSL reads. Anyone who connects can send hundreds, and parsing them is slow.
+/// How many certificates after the first one OpenSSL reads. Anyone who connects can send hundreds, and
+/// parsing them is slow.
 const INTERMEDIATES_MAX: usize = 16;
 /// OpenSSL's level 2 requires 112 bits of security, which rules out signatures with MD5 and SHA-1.
 const SECURITY_LEVEL: i32 = 2;
 
-/// The results of a verification that have a message of their own. The names are OpenSSL's, without `X509_V_ERR_`.
+/// The results of a verification that have a message of their own. The names are OpenSSL's, without
+/// `X509_V_ERR_`.
 const UNABLE_TO_GET_ISSUER_CERT: i32 = 2;
 const CERT_SIGNATURE_FAILURE: i32 = 7;
 const CERT_NOT_YET_VALID: i32 = 9;
@@ -82,7 +85,8 @@ impl Anchors {
 #[derive(Debug)]
 pub struct Authorities {
     file: Vec<CertificateDer<'static>>,
-    /// All certificates that webpki can read. As in Go, each is valid for itself, even if it may not issue others.
+    /// All certificates that webpki can read. As in Go, each is valid for itself, even if it may not issue
+    /// others.
     all: Anchors,
     client_issuers: Anchors,
     server_issuers: Anchors,
@@ -131,8 +135,8 @@ impl Authorities {
         self.certificates.iter().any(|ca| public_key(ca).is_err())
     }
 
-    /// Whether one of these CAs has signed the certificate, and every CA that has done so expires within `seconds`. webpki
-    /// ignores the dates of a trusted CA, but programs in Go and with OpenSSL do not.
+    /// Whether one of these CAs has signed the certificate, and every CA that has done so expires within
+    /// `seconds`. webpki ignores the dates of a trusted CA, but programs in Go and with OpenSSL do not.
     pub fn issuer_expires_within(&self, issued: &CertificateDer<'_>, seconds: u64) -> bool {
         let Ok(issued) = certificate::parse(issued) else { return false };
         let has_signed = |ca: &&X509| ca.public_key().and_then(|key| issued.verify(&key)).unwrap_or(false);
@@ -170,8 +174,8 @@ impl Authorities {
         if is_accepted { Ok(()) } else { self.verify_with_openssl(end_entity, intermediates, usage, at) }
     }
 
-    /// Verifies a server's certificate. A missing host is reported first, because OpenSSL may give a wrong reason for a
-    /// certificate that only webpki accepts.
+    /// Verifies a server's certificate. A missing host is reported first, because OpenSSL may give a wrong
+    /// reason for a certificate that only webpki accepts.
     pub fn check_host(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -202,7 +206,8 @@ impl Authorities {
         public_key(&end_entity)?;
         let parameters = parameters(usage, at).map_err(failed)?;
         let mut reason = CertificateError::UnknownIssuer;
-        // OpenSSL tries only the first CA with the issuer's name. While a CA is being replaced, two may have that name.
+        // OpenSSL tries only the first CA with the issuer's name. While a CA is being replaced, two may have
+        // that name.
         for ca in &self.certificates {
             let verified = chain(ca, &end_entity, &untrusted, &parameters).map_err(failed)?;
             let verified = verified.map_err(|failure| failure.explain(&end_entity, usage));
@@ -250,8 +255,8 @@ fn chain(
     })
 }
 
-/// Limits the keys of a verified chain to the accepted kinds, and checks its `extendedKeyUsage`. OpenSSL's own check of the
-/// purpose would reject `anyExtendedKeyUsage`, which Go accepts.
+/// Limits the keys of a verified chain to the accepted kinds, and checks its `extendedKeyUsage`. OpenSSL's
+/// own check of the purpose would reject `anyExtendedKeyUsage`, which Go accepts.
 fn check_keys_and_usage(chain: &[X509], usage: Usage<'_>) -> Result<(), CertificateError> {
     if chain.iter().skip(1).any(|ca| public_key(ca).is_err()) {
         return Err(unusable_ca_key());
@@ -267,7 +272,8 @@ fn check_keys_and_usage(chain: &[X509], usage: Usage<'_>) -> Result<(), Certific
     if !chain.iter().all(allows) {
         return Err(CertificateError::InvalidPurpose);
     }
-    // Unlike Go, OpenSSL lets a trusted certificate without `basicConstraints` issue others if it has `keyCertSign`.
+    // Unlike Go, OpenSSL lets a trusted certificate without `basicConstraints` issue others if it has
+    // `keyCertSign`.
     if !chain.iter().skip(1).all(|ca| ca.to_der().is_ok_and(|der| may_issue(&der, usage.purpose()))) {
         return Err(fault(
             "the certificate's issuer is not a CA; reissue the issuer's certificate with CA:TRUE in basicConstraints",
@@ -284,7 +290,8 @@ struct Failure {
 }
 
 impl Failure {
-    /// Uses the errors of `rustls` where they fit, because they choose the alert that the other side receives.
+    /// Uses the errors of `rustls` where they fit, because they choose the alert that the other side
+    /// receives.
     fn explain(&self, end_entity: &X509Ref, usage: Usage<'_>) -> CertificateError {
         let culprit = if self.is_of_ca { "the certificate's CA" } else { "the certificate" };
         match (self.result.as_raw(), usage) {

@@ -1,5 +1,5 @@
-//! Reads the common name of a certificate. `rustls` does not provide it, and OpenSSL 3.0 takes about as long to parse a
-//! certificate as a whole handshake takes.
+//! Reads the common name of a certificate. `rustls` does not provide it, and OpenSSL 3.0 takes about as long
+//! to parse a certificate as a whole handshake takes.
 
 use crate::der::{VERSION, first};
 
@@ -9,8 +9,8 @@ const TEXTS: [u8; 4] = [0x0c, 0x13, 0x14, 0x16];
 /// The object ID 2.5.4.3 of the common name.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 
-/// The common name of the certificate's subject. If there are several, the last one counts, as in Go. `None` if there is
-/// none or the certificate cannot be read.
+/// The common name of the certificate's subject. If there are several, the last one counts, as in Go. `None`
+/// if there is none or the certificate cannot be read.
 pub fn common_name(certificate: &[u8]) -> Option<String> {
     let signed = first(certificate)?.content;
     let mut fields = first(signed)?.content;

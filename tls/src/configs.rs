@@ -1,4 +1,5 @@
-//! Reads certificates and keys from their files, and builds the configurations of `rustls` for servers and clients.
+//! Reads certificates and keys from their files, and builds the configurations of `rustls` for servers and
+//! clients.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -49,8 +50,8 @@ pub struct Configs {
 /// What a server uses, depending on the key exchanges that a client offers.
 #[derive(Clone)]
 pub struct ServerConfigs {
-    /// Without P-384. `rustls` prefers it to all others, but it costs three times as much as the rest of a handshake, and
-    /// most clients need a second round trip for it.
+    /// Without P-384. `rustls` prefers it to all others, but it costs three times as much as the rest of a
+    /// handshake, and most clients need a second round trip for it.
     usual: Arc<ServerConfig>,
     with_p384: Arc<ServerConfig>,
 }
@@ -64,7 +65,8 @@ impl ServerConfigs {
 }
 
 impl Configs {
-    /// Reads the files. A server must accept its own certificate, because members and stores are clients of each other.
+    /// Reads the files. A server must accept its own certificate, because members and stores are clients of
+    /// each other.
     pub fn read(settings: &Settings, is_server: bool) -> Result<Self, SettingsError> {
         settings.check(is_server)?;
         let provider = Arc::new(provider());
@@ -76,7 +78,8 @@ impl Configs {
 
         let client = ClientConfig::builder_with_provider(provider.clone());
         let client = match settings.allow_plain_text {
-            // With TLS 1.3, a server refuses a certificate only after the handshake, too late to go on in plain text.
+            // With TLS 1.3, a server refuses a certificate only after the handshake, too late to go on in
+            // plain text.
             true => client.with_protocol_versions(&[&TLS12]),
             false => client.with_safe_default_protocol_versions(),
         };
@@ -148,7 +151,8 @@ impl Configs {
         }
     }
 
-    /// Says which certificates a server with the same CA file would reject, as far as this program's files show.
+    /// Says which certificates a server with the same CA file would reject, as far as this program's files
+    /// show.
     pub fn warnings(&self, settings: &Settings) -> Vec<String> {
         let of_ca = self.verifier.authorities.has_unusable_key().then(|| {
             let reason = format!(
@@ -178,7 +182,8 @@ impl Configs {
     }
 }
 
-/// The cryptography of all connections. Both sides get it explicitly, because a default for the process could be missing.
+/// The cryptography of all connections. Both sides get it explicitly, because a default for the process could
+/// be missing.
 #[expect(deprecated, reason = "the provider with post-quantum algorithms needs a large C library")]
 pub fn provider() -> CryptoProvider {
     // A client uses the first group. By default that is P-384, the most expensive of the three.

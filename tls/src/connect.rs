@@ -132,7 +132,8 @@ async fn handshake(
     connected.map(|stream| Stream::Tls(Box::new(stream.into()))).map_err(|error| explained(&error))
 }
 
-/// Says what has most likely happened. A server that serves plain text closes the connection, or answers in its own way.
+/// Says what has most likely happened. A server that serves plain text closes the connection, or responds in
+/// its own way.
 fn explained(error: &io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     let is_closed = matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);

@@ -14,11 +14,12 @@ use crate::Tls;
 const NEXT_ATTEMPT_AFTER: Duration = Duration::from_millis(250);
 
 impl Tls {
-    /// Connects to `host:port`, without TLS. All addresses of the host are tried, and one that does not respond delays the
-    /// next only briefly. The caller limits the total time.
+    /// Connects to `host:port`, without TLS. All addresses of the host are tried, and one that does not
+    /// respond delays the next only briefly. The caller limits the total time.
     ///
     /// # Errors
-    /// The name has never resolved, or all addresses fail. The error is then that of the resolver's preferred address.
+    /// The name has never resolved, or all addresses fail. The error is then that of the resolver's preferred
+    /// address.
     pub async fn dial(&self, address: &str) -> io::Result<TcpStream> {
         let addresses = alternate_families(self.0.resolver.resolve(address).await?);
         match addresses[..] {
@@ -27,13 +28,15 @@ impl Tls {
         }
     }
 
-    /// For how long DNS has not responded to lookups of `host:port`. A response that the name is unknown is no outage.
+    /// For how long DNS has not responded to lookups of `host:port`. A response that the name is unknown is
+    /// no outage.
     pub fn dns_outage(&self, address: &str) -> Option<Duration> {
         self.0.resolver.outage(crate::without_scheme(address))
     }
 }
 
-/// Orders the addresses so that IPv4 and IPv6 take turns, because a broken network often affects a whole family.
+/// Orders the addresses so that IPv4 and IPv6 take turns, because a broken network often affects a whole
+/// family.
 fn alternate_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let mut counts = [0_usize; 2];
     let mut ranked = Vec::new();

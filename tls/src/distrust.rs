@@ -1,5 +1,5 @@
-//! Finds open connections whose certificate would not be accepted any more. TLS itself checks a certificate only when a
-//! connection is opened.
+//! Finds open connections whose certificate would not be accepted any more. TLS itself checks a certificate
+//! only when a connection is opened.
 
 use std::future::pending;
 use std::sync::{Arc, Weak};
@@ -10,13 +10,14 @@ use tokio::time::sleep;
 
 use crate::{Stream, Tls};
 
-/// Pause between two checks of a connection. Each connection has its own pause, so that not all clients connect again
-/// at the same time.
+/// Pause between two checks of a connection. Each connection has its own pause, so that not all clients
+/// connect again at the same time.
 const PAUSE: Duration = Duration::from_secs(10);
 
 impl Tls {
-    /// Waits until the certificate files have changed so that this process no longer accepts the client. Without such a
-    /// change, it waits for ever. It does not matter if the client's certificate expires meanwhile.
+    /// Waits until the certificate files have changed so that this process no longer accepts the client.
+    /// Without such a change, it waits for ever. It does not matter if the client's certificate expires
+    /// meanwhile.
     pub fn distrust(&self, stream: &Stream) -> impl Future<Output = ()> + Send + use<> {
         let (tls, chain, opened) = (self.clone(), stream.peer_chain(), UnixTime::now());
         async move {

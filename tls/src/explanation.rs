@@ -1,5 +1,5 @@
-//! Says in plain words why a certificate or a connection is rejected, and what to do about it. The texts of `rustls` are
-//! often only the names of its values.
+//! Says in plain words why a certificate or a connection is rejected, and what to do about it. The texts of
+//! `rustls` are often only the names of its values.
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Reads the files again when they change. New connections then use the new ones. Open connections stay while their
-//! certificate is trusted ([`Tls::distrust`](crate::Tls::distrust)).
+//! Reads the files again when they change. New connections then use the new ones. Open connections stay while
+//! their certificate is trusted ([`Tls::distrust`](crate::Tls::distrust)).
 
 use std::fs;
 use std::io;
@@ -49,8 +49,9 @@ impl FileStamp {
     }
 }
 
-/// Starts a thread that follows the files until the last user of `state` is gone. `used` are the files in use. A thread is
-/// simpler than a task, because a process can have several runtimes, and files may be on a disk that hangs.
+/// Starts a thread that follows the files until the last user of `state` is gone. `used` are the files in
+/// use. A thread is simpler than a task, because a process can have several runtimes, and files may be on a
+/// disk that hangs.
 pub fn start(state: &Arc<State>, used: FileStamps) -> io::Result<()> {
     let state = Arc::downgrade(state);
     let follow = move || {
@@ -61,7 +62,8 @@ pub fn start(state: &Arc<State>, used: FileStamps) -> io::Result<()> {
             let found = FileStamps::of(&state.settings);
             // The files are replaced one after another. Until that is over, they do not belong together.
             let is_settled = std::mem::replace(&mut seen, found) == found;
-            // Files that cannot be used may become usable without a change, such as a certificate that is not valid yet.
+            // Files that cannot be used may become usable without a change, such as a certificate that is not
+            // valid yet.
             if is_settled && (found != read || state.problem.lock().is_some()) {
                 read = found;
                 state.read_again();

@@ -1,5 +1,5 @@
-//! Decides whether a certificate may issue others, by the rules of Go's `crypto/x509`. It reads the DER itself, because
-//! neither `rustls` nor the `openssl` crate provides `basicConstraints`.
+//! Decides whether a certificate may issue others, by the rules of Go's `crypto/x509`. It reads the DER
+//! itself, because neither `rustls` nor the `openssl` crate provides `basicConstraints`.
 
 use crate::der::{VERSION, elements, first};
 

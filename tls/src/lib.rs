@@ -1,15 +1,16 @@
 //! TLS for all programs: the files, and both sides of a connection.
 //!
-//! A process has one [`Tls`]. It reads the trusted authorities, the certificate and its key, and follows changes of these
-//! files. [`Tls::accept`] starts to serve a connection. [`Tls::connect`] opens one, and so do [`Tls::connector`] for HTTP
-//! clients and [`Tls::channel`] for gRPC. The default is plain text, so connections need the same code with and without
-//! TLS.
+//! A process has one [`Tls`]. It reads the trusted authorities, the certificate and its key, and follows
+//! changes of these files. [`Tls::accept`] starts to serve a connection. [`Tls::connect`] opens one, and so
+//! do [`Tls::connector`] for HTTP clients and [`Tls::channel`] for gRPC. The default is plain text, so
+//! connections need the same code with and without TLS.
 //!
-//! The files decide, not the scheme of a URL: a process with certificates uses TLS for all connections. This crate does not
-//! know what a client may do. [`Tls::distrust`] says when an open connection should end.
+//! The files decide, not the scheme of a URL: a process with certificates uses TLS for all connections. This
+//! crate does not know what a client may do. [`Tls::distrust`] says when an open connection should end.
 //!
-//! `rustls` speaks the protocol, and the system's OpenSSL verifies the certificates and signatures that `rustls` does not
-//! accept. [`listen()`] and [`Tls::dial`] give addresses the meaning that they have in Go, and connections survive an outage of DNS.
+//! `rustls` speaks the protocol, and the system's OpenSSL verifies the certificates and signatures that
+//! `rustls` does not accept. [`listen()`] and [`Tls::dial`] give addresses the meaning that they have in Go,
+//! and connections survive an outage of DNS.
 
 mod accept;
 mod authorities;
@@ -128,8 +129,8 @@ impl Tls {
         problem.or_else(|| self.configs().filter(|_| self.0.is_server)?.expiry(&self.0.settings))
     }
 
-    /// Says which certificates a member with the same CA file would reject: this program's own, or all of one CA. Each text
-    /// names the file.
+    /// Says which certificates a member with the same CA file would reject: this program's own, or all of one
+    /// CA. Each text names the file.
     pub fn warnings(&self) -> Vec<String> {
         self.configs().map(|configs| configs.warnings(&self.0.settings)).unwrap_or_default()
     }
@@ -146,8 +147,8 @@ impl Tls {
         configs.check_own_host(settings, &host)
     }
 
-    /// From now on, a new certificate is used only if it has one of these common names, which the user has listed in
-    /// `setting`. Other servers would refuse this program otherwise. Only the first call counts.
+    /// From now on, a new certificate is used only if it has one of these common names, which the user has
+    /// listed in `setting`. Other servers would refuse this program otherwise. Only the first call counts.
     pub fn keep_own_name_within(&self, setting: &'static str, names: &[String]) {
         self.0.own_names.get_or_init(|| (setting, names.to_vec()));
     }

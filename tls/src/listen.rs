@@ -1,4 +1,5 @@
-//! Opens listening sockets. An address means what it means to a Go server, so that command lines of tikv/pd work.
+//! Opens listening sockets. An address means what it means to a Go server, so that command lines of tikv/pd
+//! work.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -6,12 +7,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 
-/// Number of connections that the kernel queues until they are accepted. It lowers this to `net.core.somaxconn`. All clients
-/// connect together after a failover, and one that finds the queue full waits a second.
+/// Number of connections that the kernel queues until they are accepted. It lowers this to
+/// `net.core.somaxconn`. All clients connect together after a failover, and one that finds the queue full
+/// waits a second.
 const BACKLOG: u32 = 65_535;
 
-/// Listens on `host:port`. A [wildcard](is_wildcard) serves IPv4 and IPv6, or only IPv4 on a machine without IPv6. A host
-/// name stands for the first of its addresses that this machine has, and IPv4 addresses come first.
+/// Listens on `host:port`. A [wildcard](is_wildcard) serves IPv4 and IPv6, or only IPv4 on a machine without
+/// IPv6. A host name stands for the first of its addresses that this machine has, and IPv4 addresses come
+/// first.
 ///
 /// # Errors
 /// The name does not resolve, this machine has none of its addresses, or the port is in use.
@@ -19,8 +22,8 @@ pub async fn listen(address: &str) -> io::Result<TcpListener> {
     bind_first(candidates(address).await?)
 }
 
-/// Like [`listen`], for a process that already listens on the addresses in `own`, which are skipped. Returns `None` if they
-/// leave nothing to bind, as `127.0.0.1` does for `localhost` on a machine without IPv6.
+/// Like [`listen`], for a process that already listens on the addresses in `own`, which are skipped. Returns
+/// `None` if they leave nothing to bind, as `127.0.0.1` does for `localhost` on a machine without IPv6.
 ///
 /// # Errors
 /// The same as for [`listen`].
@@ -44,13 +47,14 @@ async fn candidates(address: &str) -> io::Result<Vec<SocketAddr>> {
     })
 }
 
-/// Whether `host:port` stands for all addresses of the machine, because its host is `0.0.0.0`, `[::]` or empty.
+/// Whether `host:port` stands for all addresses of the machine, because its host is `0.0.0.0`, `[::]` or
+/// empty.
 pub fn is_wildcard(address: &str) -> bool {
     wildcard_port(address).is_some()
 }
 
-/// The address of the other side of a connection. A wildcard listener sees IPv4 clients as `::ffff:a.b.c.d`, which this
-/// turns back into the IPv4 address.
+/// The address of the other side of a connection. A wildcard listener sees IPv4 clients as `::ffff:a.b.c.d`,
+/// which this turns back into the IPv4 address.
 ///
 /// # Errors
 /// The connection is closed already.
@@ -69,7 +73,8 @@ fn bind_first(candidates: Vec<SocketAddr>) -> io::Result<TcpListener> {
     let mut last_error = io::Error::new(ErrorKind::InvalidInput, "the host name has no address");
     for candidate in candidates {
         match bind(candidate) {
-            // If the port is in use, the next address is no substitute: some clients would reach the other process.
+            // If the port is in use, the next address is no substitute: some clients would reach the other
+            // process.
             Err(error) if error.kind() != ErrorKind::AddrInUse => last_error = error,
             bound => return bound,
         }

@@ -1,5 +1,5 @@
-//! Looks up host names, and falls back on their last addresses while DNS fails or is slow. An outdated address does no harm,
-//! because certificates and handshakes show who responds there.
+//! Looks up host names, and falls back on their last addresses while DNS fails or is slow. An outdated
+//! address does no harm, because certificates and handshakes show who responds there.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +25,8 @@ pub(crate) struct Resolver {
     lookup: Arc<Lookup>,
 }
 
-/// What the lookups of one name have found. All its ports share this, because a follower seldom uses the client ports of the others.
+/// What the lookups of one name have found. All its ports share this, because a follower seldom uses the
+/// client ports of the others.
 #[derive(Default)]
 struct Name {
     addresses: Vec<SocketAddr>,
@@ -68,7 +69,8 @@ impl Resolver {
         Some(since.elapsed())
     }
 
-    /// Begins a lookup unless one is under way. It goes on if its caller gives up, so that the next caller has its result.
+    /// Begins a lookup unless one is under way. It goes on if its caller gives up, so that the next caller
+    /// has its result.
     fn look_up(&self, host: &str) -> watch::Receiver<Name> {
         let (mut names, now) = (self.names.lock(), Instant::now());
         if names.len() >= NAMES_MAX

@@ -10,10 +10,11 @@ pub struct Settings {
     /// The program's own certificate, followed by those between it and the authority.
     pub cert: PathBuf,
     pub key: PathBuf,
-    /// Common names of the clients that may connect. Without any, each client with a certificate of the authority may.
+    /// Common names of the clients that may connect. Without any, each client with a certificate of the
+    /// authority may.
     pub allowed_names: Vec<String>,
-    /// Accept plain text, too, and use it with servers that do not speak TLS. This is only for the move from plain text to
-    /// TLS and back.
+    /// Accept plain text, too, and use it with servers that do not speak TLS. This is only for the move from
+    /// plain text to TLS and back.
     pub allow_plain_text: bool,
 }
 

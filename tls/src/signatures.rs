@@ -1,4 +1,5 @@
-//! The accepted kinds of keys, and the signatures with which each side of a handshake proves that it has its key.
+//! The accepted kinds of keys, and the signatures with which each side of a handshake proves that it has its
+//! key.
 
 use std::sync::Arc;
 
@@ -49,8 +50,8 @@ impl KeyKind {
         SCHEMES.iter().any(|(_, accepted)| *accepted == kind).then_some(kind)
     }
 
-    /// Whether a key of this kind may sign with the scheme. TLS 1.3 ties each scheme of ECDSA to one curve, and allows
-    /// RSA only with PSS.
+    /// Whether a key of this kind may sign with the scheme. TLS 1.3 ties each scheme of ECDSA to one curve,
+    /// and allows RSA only with PSS.
     fn may_use(self, scheme: SignatureScheme, version: ProtocolVersion) -> bool {
         let Some((_, needed)) = SCHEMES.into_iter().find(|(accepted, _)| *accepted == scheme) else {
             return false;
@@ -93,7 +94,8 @@ pub fn public_key(certificate: &X509Ref) -> Result<PKey<Public>, CertificateErro
     })
 }
 
-/// Whether the signature was made with this key, and with a scheme that this version of TLS allows for the key.
+/// Whether the signature was made with this key, and with a scheme that this version of TLS allows for the
+/// key.
 pub fn is_valid<T: HasPublic>(
     key: &PKeyRef<T>,
     version: ProtocolVersion,
@@ -115,8 +117,8 @@ pub fn is_valid<T: HasPublic>(
     KeyKind::of(key).is_some_and(|kind| kind.may_use(scheme, version)) && verify().unwrap_or(false)
 }
 
-/// Loads a private key, or returns `None` if it is damaged or not accepted. OpenSSL signs only with the keys that `ring`
-/// lacks, such as P-521 and RSA with more than 4,096 bits.
+/// Loads a private key, or returns `None` if it is damaged or not accepted. OpenSSL signs only with the keys
+/// that `ring` lacks, such as P-521 and RSA with more than 4,096 bits.
 pub fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
     if let Ok(key) = any_supported_type(der) {
         return Some(key);

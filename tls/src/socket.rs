@@ -7,7 +7,8 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A socket that writes a single buffer with `send`. HTTP/2 and TLS always ask for `writev`, which costs the kernel more.
+/// A socket that writes a single buffer with `send`. HTTP/2 and TLS always ask for `writev`, which costs the
+/// kernel more.
 #[derive(Debug)]
 pub struct Socket(pub TcpStream);
 

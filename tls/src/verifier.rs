@@ -1,4 +1,4 @@
-//! Answers the questions that `rustls` asks about the other side of a handshake.
+//! Responds to the questions that `rustls` asks about the other side of a handshake.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,11 +15,13 @@ use crate::common_name::common_name;
 use crate::{certificate, signatures};
 
 tokio::task_local! {
-    /// Receives the common name of a client that is refused because of this name. The error of `rustls` cannot contain it.
+    /// Receives the common name of a client that is refused because of this name. The error of `rustls`
+    /// cannot contain it.
     pub static REFUSED_NAME: Arc<OnceLock<String>>;
 }
 
-/// Accepts servers and clients whose certificate comes from a trusted CA. A client also needs an allowed common name.
+/// Accepts servers and clients whose certificate comes from a trusted CA. A client also needs an allowed
+/// common name.
 #[derive(Debug)]
 pub struct Verifier {
     pub authorities: Authorities,

@@ -9,8 +9,8 @@ const NAME_CHARS_MAX: usize = 64;
 /// How similar a known name must be to be suggested, from 0 to 1.
 const SIMILARITY_MIN: f64 = 0.6;
 
-/// Says what is wrong, in which field and in which line. It does not quote a string of the wrong type, because that could
-/// be a user's key.
+/// Says what is wrong, in which field and in which line. It does not quote a string of the wrong type,
+/// because that could be a user's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     problem: String,

@@ -1,7 +1,9 @@
-//! A serde deserializer for a text whose syntax has been checked. It builds no tree, because a body can exceed 100 MB.
+//! A serde deserializer for a text whose syntax has been checked. It builds no tree, because a body can
+//! exceed 100 MB.
 //!
-//! serde_json cannot do this job, because it hands each field to the struct as it arrives, and a struct rejects a field
-//! that it has seen before. This reader first finds the last value of each field, and then decodes only those.
+//! serde_json cannot do this job, because it hands each field to the struct as it arrives, and a struct
+//! rejects a field that it has seen before. This reader first finds the last value of each field, and then
+//! decodes only those.
 
 use std::borrow::Cow;
 use std::iter::empty;
@@ -48,8 +50,8 @@ impl<'de> Reader<'de> {
         seed.deserialize(&mut *self).map_err(|error| error.at(self.text, start))
     }
 
-    /// Moves to the next token and returns its first byte. Since the syntax is valid, commas and colons carry no
-    /// information, and the end of the text can be treated like a closing bracket.
+    /// Moves to the next token and returns its first byte. Since the syntax is valid, commas and colons carry
+    /// no information, and the end of the text can be treated like a closing bracket.
     fn peek(&mut self) -> u8 {
         while self.at < self.text.len() {
             match self.text[self.at] {
@@ -139,8 +141,8 @@ impl<'de> Reader<'de> {
         Ok(value)
     }
 
-    /// Consumes the entries of an object and returns the value that counts for each known field. The first unknown field
-    /// is included as well, so that a struct with `deny_unknown_fields` can reject it.
+    /// Consumes the entries of an object and returns the value that counts for each known field. The first
+    /// unknown field is included as well, so that a struct with `deny_unknown_fields` can reject it.
     fn find_fields(&mut self, known: &'static [&'static str]) -> Result<Vec<FieldAt<'de>>, Error> {
         let mut positions: Vec<Option<usize>> = vec![None; known.len()];
         let mut first_unknown = None;
@@ -150,7 +152,8 @@ impl<'de> Reader<'de> {
             let is_null = self.peek() == b'n';
             let exact = known.iter().position(|known| *known == name);
             match exact.or_else(|| known.iter().position(|known| same_name(known, &name))) {
-                // In Go, `null` resets a slice or a map, but has no effect on a string, a number or a Boolean.
+                // In Go, `null` resets a slice or a map, but has no effect on a string, a number or a
+                // Boolean.
                 Some(index) if is_null => {
                     positions[index] = positions[index].filter(|at| !matches!(self.text[*at], b'[' | b'{'));
                 }
@@ -194,7 +197,8 @@ fn is_comment(name: &str) -> bool {
     name.starts_with(['_', '#', '/']) || same_name(name, "comment") || same_name(name, "description")
 }
 
-/// Replaces each byte of invalid UTF-8 by U+FFFD. `String::from_utf8_lossy` would replace several bytes by one.
+/// Replaces each byte of invalid UTF-8 by U+FFFD. `String::from_utf8_lossy` would replace several bytes by
+/// one.
 fn lossy(bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return Cow::Borrowed(text);

@@ -1,4 +1,5 @@
-//! Checks that a text is JSON. Errors have the wording of Go's `encoding/json`, because tools for tikv/pd know it.
+//! Checks that a text is JSON. Errors have the wording of Go's `encoding/json`, because tools for tikv/pd
+//! know it.
 
 use std::fmt::Write;
 
@@ -12,8 +13,8 @@ pub(super) fn check(text: &[u8]) -> Result<(), Error> {
     scanned.map_err(|(problem, offset)| Error::syntax(problem, text, offset))
 }
 
-/// Skips the bytes of a string that stand for themselves, and returns the position of the next quote, backslash or
-/// control character.
+/// Skips the bytes of a string that stand for themselves, and returns the position of the next quote,
+/// backslash or control character.
 pub(super) fn literal_end(text: &[u8], mut at: usize) -> usize {
     let end = text.len();
     while at < end && !matches!(text[at], b'"' | b'\\' | 0..0x20) {
@@ -43,7 +44,8 @@ enum OpenBracket {
     Object,
 }
 
-/// Finds the first place where a text is not JSON. It does not use recursion, because the sender chooses the depth.
+/// Finds the first place where a text is not JSON. It does not use recursion, because the sender chooses the
+/// depth.
 struct Scanner<'a> {
     text: &'a [u8],
     at: usize,

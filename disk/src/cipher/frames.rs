@@ -1,5 +1,5 @@
-//! An encrypted file is a sequence of frames: [`MAGIC`], the length of a record (4 bytes, big-endian), and the record. With a cipher
-//! that is off, all functions here pass the bytes on unchanged.
+//! An encrypted file is a sequence of frames: [`MAGIC`], the length of a record (4 bytes, big-endian), and
+//! the record. With a cipher that is off, all functions here pass the bytes on unchanged.
 
 use std::borrow::Cow;
 use std::fs;
@@ -64,7 +64,8 @@ impl Cipher {
     /// The file cannot be read or replaced. It then stays as it was.
     pub fn rewrite_file(&self, path: &Path) -> io::Result<()> {
         let file = fs::read(path)?;
-        // A power cut can leave zeros in place of the first frame. Any other plain file may hold the magic bytes as data.
+        // A power cut can leave zeros in place of the first frame. Any other plain file may hold the magic
+        // bytes as data.
         let is_torn = file.first() == Some(&0) && file.windows(MAGIC.len()).any(|part| part == MAGIC);
         let is_encrypted = self.can_decrypt() && (file.starts_with(MAGIC) || is_torn);
         let plain = if is_encrypted { self.intact_frames(&file) } else { file };

@@ -7,16 +7,16 @@ use super::*;
 
 const CACHE_BYTES: usize = 1 << 20;
 
-fn open(folder: &Path) -> Map {
-    Map::open(folder, CACHE_BYTES, Check::AtOpen, &Arc::default()).unwrap()
+fn open(directory: &Path) -> Map {
+    Map::open(directory, CACHE_BYTES, Check::AtOpen, &Arc::default()).unwrap()
 }
 
 fn keys(map: &Map, start: &[u8], end: &[u8]) -> Vec<Vec<u8>> {
     map.view().unwrap().range(start, end).unwrap().map(|entry| entry.unwrap().key().to_vec()).collect()
 }
 
-fn files(folder: &Path) -> Vec<std::ffi::OsString> {
-    let mut names: Vec<_> = fs::read_dir(folder).unwrap().map(|file| file.unwrap().file_name()).collect();
+fn files(directory: &Path) -> Vec<std::ffi::OsString> {
+    let mut names: Vec<_> = fs::read_dir(directory).unwrap().map(|file| file.unwrap().file_name()).collect();
     names.sort_unstable();
     names
 }
@@ -157,7 +157,7 @@ fn a_copy_of_format_1_that_fails_leaves_no_files() {
     old.insert("key", "value").unwrap();
     old.flush().unwrap();
     drop(old);
-    // sled has no folders in this place, and the copy fails on one.
+    // sled has no directories in this place, and the copy fails on one.
     let odd = dir.path().join("blobs/odd");
     fs::create_dir_all(&odd).unwrap();
     let before = files(dir.path());
@@ -183,8 +183,8 @@ fn a_map_of_format_1_needs_room_for_its_copy() {
 proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(16))]
 
-    /// Compares the map with one of the standard library. After a batch, it may be synced or opened again, so that the table
-    /// and the recent writes have the same keys.
+    /// Compares the map with one of the standard library. After a batch, it may be synced or opened again, so
+    /// that the table and the recent writes have the same keys.
     #[test]
     fn it_holds_what_was_written(
         batches in collection::vec(

@@ -29,8 +29,8 @@ enum Place {
     Memory { key: Bytes, value: Bytes },
 }
 
-/// Entries in the order of their keys, from the first or from the last one. A recent write replaces the entry of the
-/// table with the same key.
+/// Entries in the order of their keys, from the first or from the last one. A recent write replaces the entry
+/// of the table with the same key.
 pub struct Entries {
     table: OwnedRange<&'static [u8], &'static [u8]>,
     /// An entry that was read from `table` and is not returned yet.

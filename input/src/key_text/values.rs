@@ -1,5 +1,6 @@
-//! Decodes the column values in TiDB's keys. Each begins with a byte that gives its encoding, but not its SQL type, so a date
-//! appears as the integer that TiDB packs it into, and a case-insensitive string as its sort key.
+//! Decodes the column values in TiDB's keys. Each begins with a byte that gives its encoding, but not its SQL
+//! type, so a date appears as the integer that TiDB packs it into, and a case-insensitive string as its sort
+//! key.
 
 use super::{SHOWN_MAX, hex, quoted_or_hex, split_groups, split_integer};
 
@@ -45,7 +46,8 @@ fn split_value(encoded: &[u8]) -> Option<(String, &[u8])> {
         SIGNED | DURATION => split_integer(rest).map(|(number, rest)| (number.to_string(), rest))?,
         UNSIGNED => unsigned().map(|(number, rest)| (number.to_string(), rest))?,
         FLOAT => {
-            // To sort like its bytes, a positive number has its sign bit set, and a negative one has all bits flipped.
+            // To sort like its bytes, a positive number has its sign bit set, and a negative one has all bits
+            // flipped.
             let (bits, rest) = unsigned()?;
             let bits = if bits & super::SIGN == 0 { !bits } else { bits ^ super::SIGN };
             (format!("{:?}", f64::from_bits(bits)), rest)

@@ -66,7 +66,8 @@ impl FileContent {
         self.length = length;
     }
 
-    /// Returns the offset and bytes of each page that has not only zeros. No part goes beyond the end of the file.
+    /// Returns the offset and bytes of each page that has not only zeros. No part goes beyond the end of the
+    /// file.
     pub fn parts(&self) -> impl Iterator<Item = (u64, &[u8])> {
         self.pages.iter().filter(|(_, page)| page.iter().any(|byte| *byte != 0)).map(|(number, page)| {
             let offset = number * PAGE_BYTES;

@@ -10,8 +10,8 @@ use super::content::FileContent;
 
 /// The disk writes a sector completely or not at all.
 const SECTOR_BYTES: u64 = 512;
-/// Probabilities that an unsynced write survives. One of them is chosen for each file and cut, because the kernel
-/// writes dirty pages back file by file.
+/// Probabilities that an unsynced write survives. One of them is chosen for each file and cut, because the
+/// kernel writes dirty pages back file by file.
 const SURVIVAL: [f64; 5] = [0.0, 0.1, 0.5, 0.9, 1.0];
 
 #[derive(Debug, Default)]
@@ -52,7 +52,8 @@ impl File {
         }
     }
 
-    /// Records that a sync has failed. Linux does not write the data again, but the length goes through the journal.
+    /// Records that a sync has failed. Linux does not write the data again, but the length goes through the
+    /// journal.
     pub fn fail_sync(&mut self, fate: &mut Fate) {
         let length = self.after_cut(&mut Fate::Kept).length();
         self.synced = match fate {
@@ -79,14 +80,16 @@ impl File {
         }
     }
 
-    /// Applies a random selection of the unsynced changes, of which the first `journaled` have reached the journal.
+    /// Applies a random selection of the unsynced changes, of which the first `journaled` have reached the
+    /// journal.
     ///
-    /// - The length is metadata and goes through the journal of the file system in order. So the file has the length
-    ///   after one of its changes. Data within the new length may be missing and then reads as zeros.
-    /// - Each sector of each write survives or not, in any order. But all writes to one sector change the same page in
-    ///   memory, and the kernel writes that page. So a sector with a later write also has the earlier ones.
-    /// - If a truncation did not reach the journal, the old blocks still belong to the file. Later writes beyond that
-    ///   length went to other blocks, and are lost with the truncation.
+    /// - The length is metadata and goes through the journal of the file system in order. So the file has the
+    ///   length after one of its changes. Data within the new length may be missing and then reads as zeros.
+    /// - Each sector of each write survives or not, in any order. But all writes to one sector change the
+    ///   same page in memory, and the kernel writes that page. So a sector with a later write also has the
+    ///   earlier ones.
+    /// - If a truncation did not reach the journal, the old blocks still belong to the file. Later writes
+    ///   beyond that length went to other blocks, and are lost with the truncation.
     fn survivors(&self, journaled: usize, random: &mut StdRng) -> FileContent {
         let mut content = self.synced.clone();
         let newest = self.newest_survivors(random);
@@ -170,7 +173,8 @@ mod tests {
         bytes
     }
 
-    /// Returns all results of many random cuts. The file has the synced bytes "old!" and then these unsynced changes.
+    /// Returns all results of many random cuts. The file has the synced bytes "old!" and then these unsynced
+    /// changes.
     fn outcomes(changes: &[FileChange]) -> BTreeSet<Vec<u8>> {
         let mut file = File::default();
         file.change(FileChange::Write(0, b"old!".to_vec()));

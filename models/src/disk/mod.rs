@@ -1,12 +1,12 @@
-//! A model of a disk that loses power. It receives the changes and syncs of a process, and shows what a power cut
-//! leaves.
+//! A model of a disk that loses power. It receives the changes and syncs of a process, and shows what a power
+//! cut leaves.
 //!
-//! Synced data always survives. Unsynced data may survive, be lost, or survive in part. `file.rs` and `folder.rs`
-//! describe how. Two models differ in how file names become durable, see [`NameSyncs`].
+//! Synced data always survives. Unsynced data may survive, be lost, or survive in part. `file.rs` and
+//! `directory.rs` describe how. Two models differ in how file names become durable, see [`NameSyncs`].
 
 mod content;
+mod directory;
 mod file;
-mod folder;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,10 +18,10 @@ use rand::rngs::StdRng;
 use serde::{Deserialize, Serialize};
 
 pub use content::FileContent;
+use directory::Directory;
+pub use directory::NameChange;
 use file::File;
 pub use file::FileChange;
-use folder::Folder;
-pub use folder::NameChange;
 
 /// Identifies a file or directory independently of its names.
 pub type Inode = u64;
@@ -34,7 +34,7 @@ pub enum DiskEvent {
     /// A new file, empty and without a name.
     NewFile(Inode),
     /// A new directory, empty and without a name.
-    NewFolder(Inode),
+    NewDirectory(Inode),
     /// The content or length of a file has changed.
     File(Inode, FileChange),
     /// The names in a directory have changed.
@@ -88,13 +88,13 @@ pub struct Disk {
 #[derive(Debug)]
 enum Node {
     File(File),
-    Folder(Folder),
+    Directory(Directory),
 }
 
 impl Disk {
     #[must_use]
     pub fn new(names: NameSyncs) -> Disk {
-        Disk { names, nodes: [(ROOT, Node::Folder(Folder::default()))].into(), syncs: BTreeMap::new() }
+        Disk { names, nodes: [(ROOT, Node::Directory(Directory::default()))].into(), syncs: BTreeMap::new() }
     }
 
     /// Applies an event.
@@ -107,23 +107,23 @@ impl Disk {
             DiskEvent::NewFile(inode) => {
                 self.nodes.insert(inode, Node::File(File::default()));
             }
-            DiskEvent::NewFolder(inode) => {
-                self.nodes.insert(inode, Node::Folder(Folder::default()));
+            DiskEvent::NewDirectory(inode) => {
+                self.nodes.insert(inode, Node::Directory(Directory::default()));
             }
             DiskEvent::File(inode, change) => match self.nodes.get_mut(&inode) {
                 Some(Node::File(file)) => file.change(change),
                 other => bail!("{change:?} of {other:?}"),
             },
             DiskEvent::Names(inode, change) => match self.nodes.get_mut(&inode) {
-                Some(Node::Folder(folder)) => folder.change(change),
+                Some(Node::Directory(directory)) => directory.change(change),
                 other => bail!("{change:?} of {other:?}"),
             },
             DiskEvent::SyncBegins(sync, inode) => {
                 ensure!(self.nodes.contains_key(&inode), "sync of an unknown file");
                 let covered = self.nodes.iter().filter_map(|(of, node)| match node {
                     Node::File(file) => (*of == inode).then(|| (*of, file.changes())),
-                    Node::Folder(folder) => {
-                        (*of == inode || self.names == NameSyncs::Journal).then(|| (*of, folder.changes()))
+                    Node::Directory(directory) => {
+                        (*of == inode || self.names == NameSyncs::Journal).then(|| (*of, directory.changes()))
                     }
                 });
                 self.syncs.insert(sync, covered.collect());
@@ -132,7 +132,7 @@ impl Disk {
                 for (inode, changes) in self.syncs.remove(&sync).context("end of an unknown sync")? {
                     match self.nodes.get_mut(&inode) {
                         Some(Node::File(file)) => file.sync(changes),
-                        Some(Node::Folder(folder)) => folder.sync(changes),
+                        Some(Node::Directory(directory)) => directory.sync(changes),
                         None => {}
                     }
                 }
@@ -152,28 +152,28 @@ impl Disk {
     pub fn written_back(&self, inode: Inode) -> Option<FileContent> {
         match self.nodes.get(&inode)? {
             Node::File(file) => Some(file.after_cut(&mut Fate::Kept)),
-            Node::Folder(_) => None,
+            Node::Directory(_) => None,
         }
     }
 
     /// Returns the content of the disk if the power is cut now.
     pub fn after_cut(&self, fate: &mut Fate) -> Image {
         let mut image = Image::new();
-        self.add_folder(&mut image, ROOT, Path::new(""), fate);
+        self.add_directory(&mut image, ROOT, Path::new(""), fate);
         image
     }
 
-    fn add_folder(&self, image: &mut Image, inode: Inode, path: &Path, fate: &mut Fate) {
-        let Some(Node::Folder(folder)) = self.nodes.get(&inode) else { return };
-        for (name, inode) in folder.after_cut(fate) {
+    fn add_directory(&self, image: &mut Image, inode: Inode, path: &Path, fate: &mut Fate) {
+        let Some(Node::Directory(directory)) = self.nodes.get(&inode) else { return };
+        for (name, inode) in directory.after_cut(fate) {
             let path = path.join(name);
             match self.nodes.get(&inode) {
                 Some(Node::File(file)) => {
                     image.insert(path, Some(file.after_cut(fate)));
                 }
-                Some(Node::Folder(_)) => {
+                Some(Node::Directory(_)) => {
                     image.insert(path.clone(), None);
-                    self.add_folder(image, inode, &path, fate);
+                    self.add_directory(image, inode, &path, fate);
                 }
                 None => {}
             }
@@ -201,7 +201,7 @@ mod tests {
 
     fn new_file_with_data() -> Vec<DiskEvent> {
         vec![
-            DiskEvent::NewFolder(1),
+            DiskEvent::NewDirectory(1),
             DiskEvent::Names(ROOT, NameChange::Add("folder".into(), 1)),
             DiskEvent::SyncBegins(0, ROOT),
             DiskEvent::SyncEnds(0),
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sync_of_a_folder_leaves_new_files_empty() {
+    fn the_sync_of_a_directory_leaves_new_files_empty() {
         let mut events = new_file_with_data();
         events.extend([DiskEvent::SyncBegins(1, 1), DiskEvent::SyncEnds(1)]);
         let disk = disk(events);

@@ -1,4 +1,5 @@
-//! Executes operations of etcd's API in memory. The checks of a history compare the results with the responses of a server.
+//! Executes operations of etcd's API in memory. The checks of a history compare the results with the
+//! responses of a server.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use proto::etcdserverpb::{
 use proto::mvccpb::KeyValue;
 
 use super::history::History;
-use super::{Answer, Operation};
+use super::{Operation, Reply};
 
 /// All keys at one revision.
 pub type Keys = BTreeMap<Bytes, KeyValue>;
@@ -40,17 +41,18 @@ pub struct Execution<'a> {
 }
 
 impl<'a> Execution<'a> {
-    /// Executes an operation at a revision and returns the response. `None` if the operation does not read or write keys.
-    pub fn of(history: &'a History, operation: &Operation, revision: i64) -> Option<(Self, Answer)> {
+    /// Executes an operation at a revision and returns the response. `None` if the operation does not read or
+    /// write keys.
+    pub fn of(history: &'a History, operation: &Operation, revision: i64) -> Option<(Self, Reply)> {
         let before = history.at(revision);
         let mut execution = Self { history, before, keys: before.clone(), revision, next: revision + 1 };
-        let answer = match operation {
-            Operation::Range(asked) => Answer::Range(execution.range(asked)),
-            Operation::Put(asked) => Answer::Put(execution.put(asked)),
-            Operation::Delete(asked) => Answer::Delete(execution.delete(asked)),
+        let response = match operation {
+            Operation::Range(asked) => Reply::Range(execution.range(asked)),
+            Operation::Put(asked) => Reply::Put(execution.put(asked)),
+            Operation::Delete(asked) => Reply::Delete(execution.delete(asked)),
             Operation::Txn(asked) => {
-                let answer = execution.txn(asked);
-                Answer::Txn(TxnResponse { header: execution.header(), ..answer })
+                let response = execution.txn(asked);
+                Reply::Txn(TxnResponse { header: execution.header(), ..response })
             }
             Operation::Compact(_)
             | Operation::Grant(_)
@@ -59,7 +61,7 @@ impl<'a> Execution<'a> {
             | Operation::TimeToLive(_)
             | Operation::Leases => return None,
         };
-        Some((execution, answer))
+        Some((execution, response))
     }
 
     pub fn has_written(&self) -> bool {

@@ -1,5 +1,5 @@
-//! Checks answers against the history of the keys. A revision orders all operations, so each response must be that of a server
-//! that executes one operation after the other.
+//! Checks responses against the history of the keys. A revision orders all operations, so each response must
+//! be that of a server that executes one operation after the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use tonic::Code;
 
 use super::execution::{Execution, Keys};
 use super::recorder::Recorded;
-use super::{Answer, Operation};
+use super::{Operation, Reply};
 
 static NO_KEYS: Keys = Keys::new();
 
@@ -28,7 +28,8 @@ impl History {
             let (key, revision) = (kv.key.clone(), kv.mod_revision);
             ensure!(revision >= newest, "{event:?} comes after revision {newest}");
             newest = revision;
-            // As in etcd, a key that one transaction writes twice has the value from before it in both events.
+            // As in etcd, a key that one transaction writes twice has the value from before it in both
+            // events.
             let is_created = kv.create_revision == revision;
             let previous = history.at(revision - 1).get(&key).filter(|_| !is_created);
             ensure!(event.prev_kv.as_ref() == previous, "{event:?}: the key was {previous:?} before");
@@ -51,29 +52,31 @@ impl History {
         self.0.len()
     }
 
-    /// Checks that each response fits the keys at its revision, and that each revision was written by an operation of its own.
-    /// An operation without a response can have written one revision or none.
+    /// Checks that each response fits the keys at its revision, and that each revision was written by an
+    /// operation of its own. An operation without a response can have written one revision or none.
     pub fn check(&self, operations: &[Recorded]) -> Result<()> {
-        let (mut answered, mut unanswered) = (BTreeSet::new(), Vec::new());
+        let (mut responded, mut outstanding) = (BTreeSet::new(), Vec::new());
         for recorded in operations {
-            match &recorded.answer {
-                Answer::Refused(Code::InvalidArgument | Code::NotFound | Code::OutOfRange, _) => {}
-                Answer::Refused(..) => unanswered.push(recorded),
+            match &recorded.response {
+                Reply::Refused(Code::InvalidArgument | Code::NotFound | Code::OutOfRange, _) => {}
+                Reply::Refused(..) => outstanding.push(recorded),
                 _ => {
                     if let Some(revision) = self.written_by(recorded)? {
                         ensure!(
-                            answered.insert(revision),
+                            responded.insert(revision),
                             "{recorded:?}: another operation wrote this revision"
                         );
                     }
                 }
             }
         }
-        let rest: Vec<i64> = self.0.keys().copied().filter(|revision| !answered.contains(revision)).collect();
+        let rest: Vec<i64> =
+            self.0.keys().copied().filter(|revision| !responded.contains(revision)).collect();
         let writers = rest.iter().map(|revision| {
-            let can_have_written =
-                |at: &usize| unanswered[*at].after < *revision && self.is_result(unanswered[*at], *revision);
-            (0..unanswered.len()).filter(can_have_written).collect()
+            let can_have_written = |at: &usize| {
+                outstanding[*at].after < *revision && self.is_result(outstanding[*at], *revision)
+            };
+            (0..outstanding.len()).filter(can_have_written).collect()
         });
         let mut assignment = Assignment { writers: writers.collect(), written: BTreeMap::new() };
         for (at, revision) in rest.iter().enumerate() {
@@ -87,24 +90,24 @@ impl History {
         Ok(())
     }
 
-    /// The revision that an answered operation has written. `None` if it has only read.
+    /// The revision that an completed operation has written. `None` if it has only read.
     fn written_by(&self, recorded: &Recorded) -> Result<Option<i64>> {
-        let Recorded { operation, answer, after } = recorded;
-        let mut answer = answer.clone();
-        let header = answer.header_mut().context("an answer without a header")?;
+        let Recorded { operation, response, after } = recorded;
+        let mut response = response.clone();
+        let header = response.header_mut().context("a response without a header")?;
         let revision = header.revision;
         // Members and terms differ.
         *header = ResponseHeader { revision, ..ResponseHeader::default() };
         let unknown = || format!("{operation:?} cannot be checked");
         let (written, expected) = Execution::of(self, operation, revision - 1).with_context(unknown)?;
-        if written.has_written() && expected == answer && written.keys == *self.at(revision) {
-            ensure!(revision > *after, "{recorded:?}: an earlier answer has shown this write");
+        if written.has_written() && expected == response && written.keys == *self.at(revision) {
+            ensure!(revision > *after, "{recorded:?}: an earlier response has shown this write");
             return Ok(Some(revision));
         }
         let may_be_outdated = matches!(operation, Operation::Range(range) if range.serializable);
-        ensure!(revision >= *after || may_be_outdated, "{recorded:?}: the answer is outdated");
+        ensure!(revision >= *after || may_be_outdated, "{recorded:?}: the response is outdated");
         let (read, expected) = Execution::of(self, operation, revision).with_context(unknown)?;
-        ensure!(!read.has_written() && expected == answer, "{recorded:?}\nexpected: {expected:?}");
+        ensure!(!read.has_written() && expected == response, "{recorded:?}\nexpected: {expected:?}");
         Ok(None)
     }
 
@@ -124,7 +127,8 @@ struct Assignment {
 }
 
 impl Assignment {
-    /// Finds a writer for a further revision. Earlier ones may get another writer. Returns false if there is none.
+    /// Finds a writer for a further revision. Earlier ones may get another writer. Returns false if there is
+    /// none.
     fn add(&mut self, revision: usize, tried: &mut BTreeSet<usize>) -> bool {
         for writer in self.writers[revision].clone() {
             if !tried.insert(writer) {
@@ -167,28 +171,28 @@ mod tests {
         Some(ResponseHeader { revision, member_id: 3, ..Default::default() })
     }
 
-    fn put(value: &'static str, answer: Answer) -> Recorded {
+    fn put(value: &'static str, response: Reply) -> Recorded {
         let operation =
             Operation::Put(PutRequest { key: "k".into(), value: value.into(), ..Default::default() });
-        Recorded { operation, answer, after: 0 }
+        Recorded { operation, response, after: 0 }
     }
 
-    fn done(revision: i64) -> Answer {
-        Answer::Put(PutResponse { header: header(revision), prev_kv: None })
+    fn done(revision: i64) -> Reply {
+        Reply::Put(PutResponse { header: header(revision), prev_kv: None })
     }
 
-    fn lost() -> Answer {
-        Answer::Refused(Code::Unavailable, String::new())
+    fn lost() -> Reply {
+        Reply::Refused(Code::Unavailable, String::new())
     }
 
     fn read(found: KeyValue, revision: i64, after: i64) -> Recorded {
         let operation = Operation::Range(RangeRequest { key: "k".into(), ..Default::default() });
-        let answer = RangeResponse { header: header(revision), kvs: vec![found], more: false, count: 1 };
-        Recorded { operation, answer: Answer::Range(answer), after }
+        let response = RangeResponse { header: header(revision), kvs: vec![found], more: false, count: 1 };
+        Recorded { operation, response: Reply::Range(response), after }
     }
 
     #[test]
-    fn answers_must_fit_their_revision() {
+    fn responses_must_fit_their_revision() {
         let history = history("1", "2");
         let check = |further: Recorded| history.check(&[put("1", done(5)), put("2", done(7)), further]);
         check(read(kv("2", 7, 2), 8, 7)).unwrap();
@@ -200,14 +204,14 @@ mod tests {
     }
 
     #[test]
-    fn operations_without_an_answer_happen_once_at_most() {
-        let unanswered = |value| put(value, lost());
-        let late = |value| Recorded { after: 5, ..unanswered(value) };
-        history("1", "2").check(&[put("1", done(5)), unanswered("2"), unanswered("2")]).unwrap();
-        history("1", "2").check(&[put("1", done(5)), unanswered("1")]).unwrap_err();
-        history("1", "1").check(&[unanswered("1"), late("1")]).unwrap();
-        history("1", "1").check(&[late("1"), unanswered("1")]).unwrap();
-        history("1", "1").check(&[unanswered("1")]).unwrap_err();
+    fn operations_without_a_response_happen_once_at_most() {
+        let outstanding = |value| put(value, lost());
+        let late = |value| Recorded { after: 5, ..outstanding(value) };
+        history("1", "2").check(&[put("1", done(5)), outstanding("2"), outstanding("2")]).unwrap();
+        history("1", "2").check(&[put("1", done(5)), outstanding("1")]).unwrap_err();
+        history("1", "1").check(&[outstanding("1"), late("1")]).unwrap();
+        history("1", "1").check(&[late("1"), outstanding("1")]).unwrap();
+        history("1", "1").check(&[outstanding("1")]).unwrap_err();
         history("1", "1").check(&[late("1"), put("1", done(7))]).unwrap_err();
     }
 }

@@ -8,7 +8,7 @@ mod recorder;
 mod watched;
 
 pub use history::History;
-pub use operation::{Answer, EtcdClient, Operation};
+pub use operation::{EtcdClient, Operation, Reply};
 pub use random::{Random, leases, seed};
 pub use recorder::{Recorded, Recorder};
 pub use watched::Watched;

@@ -28,7 +28,7 @@ pub enum Operation {
 
 /// The response to an operation.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Reply {
     Range(wire::RangeResponse),
     Put(wire::PutResponse),
     Delete(wire::DeleteRangeResponse),
@@ -42,20 +42,20 @@ pub enum Answer {
     Refused(Code, String),
 }
 
-impl Answer {
+impl Reply {
     pub fn header_mut(&mut self) -> Option<&mut wire::ResponseHeader> {
         let header = match self {
-            Answer::Range(answer) => &mut answer.header,
-            Answer::Put(answer) => &mut answer.header,
-            Answer::Delete(answer) => &mut answer.header,
-            Answer::Txn(answer) => &mut answer.header,
-            Answer::Compact(answer) => &mut answer.header,
-            Answer::Grant(answer) => &mut answer.header,
-            Answer::Revoke(answer) => &mut answer.header,
-            Answer::KeepAlive(answer) => &mut answer.header,
-            Answer::TimeToLive(answer) => &mut answer.header,
-            Answer::Leases(answer) => &mut answer.header,
-            Answer::Refused(..) => return None,
+            Reply::Range(response) => &mut response.header,
+            Reply::Put(response) => &mut response.header,
+            Reply::Delete(response) => &mut response.header,
+            Reply::Txn(response) => &mut response.header,
+            Reply::Compact(response) => &mut response.header,
+            Reply::Grant(response) => &mut response.header,
+            Reply::Revoke(response) => &mut response.header,
+            Reply::KeepAlive(response) => &mut response.header,
+            Reply::TimeToLive(response) => &mut response.header,
+            Reply::Leases(response) => &mut response.header,
+            Reply::Refused(..) => return None,
         };
         header.as_mut()
     }
@@ -83,8 +83,8 @@ impl EtcdClient {
     /// The newest revision.
     pub async fn revision(&self) -> Result<i64> {
         let asked = RangeRequest { key: "none".into(), ..Default::default() };
-        let answer = self.kv().range(asked).await?.into_inner();
-        Ok(answer.header.context("a header")?.revision)
+        let response = self.kv().range(asked).await?.into_inner();
+        Ok(response.header.context("a header")?.revision)
     }
 
     /// Writes a key and returns the revision.
@@ -95,29 +95,29 @@ impl EtcdClient {
     }
 
     /// Executes an operation. The response can be a rejection, but not an error of the network.
-    pub async fn execute(&self, operation: Operation) -> Answer {
+    pub async fn execute(&self, operation: Operation) -> Reply {
         let (mut kv, mut lease) = (self.kv(), self.lease());
         match operation {
-            Operation::Range(asked) => answer(kv.range(asked).await, Answer::Range),
-            Operation::Put(asked) => answer(kv.put(asked).await, Answer::Put),
-            Operation::Delete(asked) => answer(kv.delete_range(asked).await, Answer::Delete),
-            Operation::Txn(asked) => answer(kv.txn(asked).await, Answer::Txn),
-            Operation::Compact(asked) => answer(kv.compact(asked).await, Answer::Compact),
-            Operation::Grant(asked) => answer(lease.lease_grant(asked).await, Answer::Grant),
-            Operation::Revoke(asked) => answer(lease.lease_revoke(asked).await, Answer::Revoke),
+            Operation::Range(asked) => respond(kv.range(asked).await, Reply::Range),
+            Operation::Put(asked) => respond(kv.put(asked).await, Reply::Put),
+            Operation::Delete(asked) => respond(kv.delete_range(asked).await, Reply::Delete),
+            Operation::Txn(asked) => respond(kv.txn(asked).await, Reply::Txn),
+            Operation::Compact(asked) => respond(kv.compact(asked).await, Reply::Compact),
+            Operation::Grant(asked) => respond(lease.lease_grant(asked).await, Reply::Grant),
+            Operation::Revoke(asked) => respond(lease.lease_revoke(asked).await, Reply::Revoke),
             Operation::KeepAlive(asked) => {
-                answer(keep_alive(&mut lease, asked).await.map(Response::new), Answer::KeepAlive)
+                respond(keep_alive(&mut lease, asked).await.map(Response::new), Reply::KeepAlive)
             }
-            Operation::TimeToLive(asked) => answer(lease.lease_time_to_live(asked).await, Answer::TimeToLive),
-            Operation::Leases => answer(lease.lease_leases(LeaseLeasesRequest {}).await, Answer::Leases),
+            Operation::TimeToLive(asked) => respond(lease.lease_time_to_live(asked).await, Reply::TimeToLive),
+            Operation::Leases => respond(lease.lease_leases(LeaseLeasesRequest {}).await, Reply::Leases),
         }
     }
 }
 
-fn answer<T>(answered: Result<Response<T>, Status>, of: impl Fn(T) -> Answer) -> Answer {
-    match answered {
-        Ok(answer) => of(answer.into_inner()),
-        Err(status) => Answer::Refused(status.code(), status.message().to_owned()),
+fn respond<T>(responded: Result<Response<T>, Status>, of: impl Fn(T) -> Reply) -> Reply {
+    match responded {
+        Ok(response) => of(response.into_inner()),
+        Err(status) => Reply::Refused(status.code(), status.message().to_owned()),
     }
 }
 
@@ -125,6 +125,6 @@ async fn keep_alive(
     lease: &mut LeaseClient<Channel>,
     asked: LeaseKeepAliveRequest,
 ) -> Result<wire::LeaseKeepAliveResponse, Status> {
-    let mut answers = lease.lease_keep_alive(tokio_stream::iter([asked])).await?.into_inner();
-    answers.next().await.unwrap_or_else(|| Err(Status::unknown("the stream has no answer")))
+    let mut responses = lease.lease_keep_alive(tokio_stream::iter([asked])).await?.into_inner();
+    responses.next().await.unwrap_or_else(|| Err(Status::unknown("the stream has no response")))
 }

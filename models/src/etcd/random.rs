@@ -103,7 +103,8 @@ impl Random {
         }
     }
 
-    /// A single key, a prefix, all keys from one on, or all between two keys, which can be in the wrong order.
+    /// A single key, a prefix, all keys from one on, or all between two keys, which can be in the wrong
+    /// order.
     fn keys(&mut self) -> (Bytes, Bytes) {
         match self.rng.random_range(0..10) {
             0..4 => (self.key(), Bytes::new()),
@@ -219,7 +220,8 @@ impl Random {
                 request_op::Request::RequestRange(RangeRequest { sort_order, ..range })
             }
             _ => {
-                // etcd does not notice that such a range has keys that the transaction also puts, and can crash then.
+                // etcd does not notice that such a range has keys that the transaction also puts, and can
+                // crash then.
                 let delete = self.delete();
                 let has_no_end = delete.range_end.as_ref() == b"\0";
                 let range_end = if has_no_end { Bytes::new() } else { delete.range_end };

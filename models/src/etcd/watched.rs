@@ -37,7 +37,8 @@ impl Watched {
         all.iter().filter(is_watched).map(shown).collect()
     }
 
-    /// Compares the events that the watch has returned with those that it must return, out of all events of the state.
+    /// Compares the events that the watch has returned with those that it must return, out of all events of
+    /// the state.
     pub fn check(&self, all: &[Event], returned: &[Event]) -> Result<()> {
         let expected = self.expected(all);
         let differs = expected.iter().zip(returned).find(|(expected, event)| expected != event);

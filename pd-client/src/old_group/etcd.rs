@@ -24,7 +24,8 @@ use crate::endpoint::Address;
 /// Metadata of calls that are meant for tikv/pd itself. A member of the new group never passes them on.
 pub const FOR_TIKV_PD: &str = "pd-for-tikv-pd";
 
-/// The member in whose name the alarm of a freeze is raised. No member has this ID, so real alarms are left alone.
+/// The member in whose name the alarm of a freeze is raised. No member has this ID, so real alarms are left
+/// alone.
 const FREEZER: u64 = 1;
 /// Longest wait for the list of members, which a member has in memory.
 const LIST_MAX: Duration = Duration::from_secs(2);
@@ -66,8 +67,8 @@ impl OldGroup {
         self.channel.clone()
     }
 
-    /// The revision at which the fence was written, or `None` if there is no fence. Succeeds only if the member is a tikv/pd of this
-    /// cluster, and its etcd has a quorum.
+    /// The revision at which the fence was written, or `None` if there is no fence. Succeeds only if the
+    /// member is a tikv/pd of this cluster, and its etcd has a quorum.
     pub async fn fence_revision(&self) -> Result<Option<i64>> {
         let wrong = |what| Err(refused(&self.address, "Range", Code::FailedPrecondition, what));
         let found = self.range(RangeRequest { key: self.leader_key().into(), ..Default::default() }).await?;
@@ -84,8 +85,8 @@ impl OldGroup {
         }
     }
 
-    /// Makes etcd reject all writes until a hand-back, and returns its last revision and records. A member of a frozen group
-    /// cannot start again.
+    /// Makes etcd reject all writes until a hand-back, and returns its last revision and records. A member of
+    /// a frozen group cannot start again.
     pub async fn freeze(&self) -> Result<(i64, Vec<KeyValue>)> {
         self.alarm(AlarmAction::Activate).await?;
         let (revision, records, oversized) = self.read_all(false).await?;

@@ -1,5 +1,5 @@
-//! Gives a cluster back to a tikv/pd. The group stays fenced while its records are written, and each write requires that. So an
-//! interrupted hand-back can simply be repeated.
+//! Gives a cluster back to a tikv/pd. The group stays fenced while its records are written, and each write
+//! requires that. So an interrupted hand-back can simply be repeated.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ const PART_MAX: (usize, usize) = (100, 1 << 20);
 /// Paths of the records that only pd-rs has, below the root of the cluster.
 const NOT_FOR_TIKV_PD: [&str; 7] =
     ["config/record", "health/", "lease/", "member_name/", "removed_member/", "staged/", "users"];
-/// The path of the record that ends a hand-back. It has the last revision of the group that had the cluster, in decimal.
+/// The path of the record that ends a hand-back. It has the last revision of the group that had the cluster,
+/// in decimal.
 pub const RETURNED: &str = "switch/returned";
 
 /// What a tikv/pd is to a cluster that it should receive.
@@ -68,8 +69,8 @@ impl OldGroup {
         Ok(Recipient::Fenced)
     }
 
-    /// Gives a [`Recipient::Empty`] the ID of a cluster, together with a fence that names `owner`. Its members read both at their
-    /// next start.
+    /// Gives a [`Recipient::Empty`] the ID of a cluster, together with a fence that names `owner`. Its
+    /// members read both at their next start.
     pub async fn reserve_for(&self, cluster_id: u64, owner: &Member) -> Result<()> {
         let has_no_stores = unchanged(format!("/pd/{}/raft", self.cluster_id), 0);
         let fence = put(format!("/pd/{cluster_id}/leader"), owner.encode_to_vec());
@@ -78,9 +79,9 @@ impl OldGroup {
             .map(drop)
     }
 
-    /// Replaces the records of a [`Recipient::Fenced`] with the last ones of a group that has stopped for good at `revision`, and
-    /// removes the fence. With `keeps_etcd`, the keys of other programs stay as they are. Returns the number of records
-    /// that have changed.
+    /// Replaces the records of a [`Recipient::Fenced`] with the last ones of a group that has stopped for
+    /// good at `revision`, and removes the fence. With `keeps_etcd`, the keys of other programs stay as they
+    /// are. Returns the number of records that have changed.
     pub async fn receive(
         &self,
         mut records: BTreeMap<Bytes, Bytes>,

@@ -9,7 +9,8 @@ pub struct Kind {
     pub name: &'static str,
     /// Why a take-over does not copy these records. `None` if it does.
     pub left_out: Option<&'static str>,
-    /// Key prefixes. A prefix below the root of the cluster begins with `{}`, which stands for `/pd/{cluster ID}/`.
+    /// Key prefixes. A prefix below the root of the cluster begins with `{}`, which stands for
+    /// `/pd/{cluster ID}/`.
     starts: &'static [&'static str],
 }
 

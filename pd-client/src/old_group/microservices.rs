@@ -1,7 +1,7 @@
 //! What keeps a cluster that uses tikv/pd's microservice mode, or once did, from being taken over.
 //!
-//! The fence stops only the members, so the services must be gone first. Each keyspace group leaves a bound of its timestamps
-//! behind, and a takeover continues above all of them.
+//! The fence stops only the members, so the services must be gone first. Each keyspace group leaves a bound
+//! of its timestamps behind, and a takeover continues above all of them.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use tokio::time::timeout;
 use super::hand_back::number;
 use super::{OldGroup, TIMESTAMP_MAX};
 
-/// How far a keyspace group may be ahead of the default one, in seconds. Usually their bounds differ by at most 5 s.
+/// How far a keyspace group may be ahead of the default one, in seconds. Usually their bounds differ by at
+/// most 5 s.
 const AHEAD_MAX_S: u64 = 60;
 /// With `--all` instead of IDs, v8.5 can report success without having merged anything.
 const MERGE: &str = "pd-ctl keyspace-group merge 0";
@@ -22,7 +23,8 @@ const MERGE: &str = "pd-ctl keyspace-group merge 0";
 /// The records of the mode, each with its path below their common prefix.
 struct ModeRecords<'a> {
     of_services: Vec<(&'a str, &'a KeyValue)>,
-    /// The path is the ID of the keyspace group. The default group's record stays when the cluster leaves the mode.
+    /// The path is the ID of the keyspace group. The default group's record stays when the cluster leaves the
+    /// mode.
     groups: Vec<(&'a str, &'a KeyValue)>,
     /// The default group shares its bound with the members.
     default_bound_ns: Option<u64>,
@@ -98,8 +100,8 @@ impl<'a> ModeRecords<'a> {
         })
     }
 
-    /// The steps that are left. Their order matters: a leader outside the mode allocates timestamps itself, beside any tso service
-    /// that still runs, and from the default group's bound only.
+    /// The steps that are left. Their order matters: a leader outside the mode allocates timestamps itself,
+    /// beside any tso service that still runs, and from the default group's bound only.
     fn steps(&self, api_members: &[&str]) -> Option<String> {
         let running = self.of_services.iter().filter(|(_, record)| record.lease != 0);
         let services: BTreeSet<&str> = running.filter_map(|(path, _)| path.split('/').next()).collect();

@@ -1,10 +1,10 @@
-//! A running group of tikv/pd whose cluster another group takes over. Its records are read over etcd's API, which each
-//! of its members serves at the client URL.
+//! A running group of tikv/pd whose cluster another group takes over. Its records are read over etcd's API,
+//! which each of its members serves at the client URL.
 //!
-//! In tikv/pd, the leader has a record with a lease of a few seconds. It stops when it cannot extend the lease any more.
-//! [`OldGroup::fence`] ends the lease and puts a record of a new group in its place, so that no member becomes leader. From
-//! then on, the old leader reserves no IDs. Newer versions reserve no timestamps either, and older ones go on until their
-//! lease is over.
+//! In tikv/pd, the leader has a record with a lease of a few seconds. It stops when it cannot extend the
+//! lease any more. [`OldGroup::fence`] ends the lease and puts a record of a new group in its place, so that
+//! no member becomes leader. From then on, the old leader reserves no IDs. Newer versions reserve no
+//! timestamps either, and older ones go on until their lease is over.
 
 mod etcd;
 mod hand_back;
@@ -47,10 +47,11 @@ pub use hand_back::{RETURNED, Recipient, is_for_tikv_pd};
 pub use kind::{KINDS, Kind};
 pub use proto::Permit;
 
-/// Most bytes of one record, which must fit into a transaction of the new group. The label rule of a table with 8,192
-/// partitions has about 810 KiB.
+/// Most bytes of one record, which must fit into a transaction of the new group. The label rule of a table
+/// with 8,192 partitions has about 810 KiB.
 pub const RECORD_BYTES_MAX: usize = 5 << 18;
-/// Most bytes of all records together. Most clusters have a few MiB, and placement policies add about 1.5 KiB per table.
+/// Most bytes of all records together. Most clusters have a few MiB, and placement policies add about 1.5 KiB
+/// per table.
 pub const RECORDS_BYTES_MAX: usize = 1 << 30;
 /// Major and minor version of the newest tikv/pd whose records are known.
 pub const NEWEST_VERSION: (u64, u64) = (9, 0);
@@ -59,11 +60,12 @@ const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
 /// tikv/pd's data keys, sealed with its master key. They decrypt the Regions in the files of its members.
 pub const ENCRYPTION_KEYS: &str = "encryption_keys";
 const PAGE: i64 = 100;
-/// Most bytes of an answer. Even a page of oversized records fits.
-const ANSWER_BYTES_MAX: usize = 160 << 20;
+/// Most bytes of a response. Even a page of oversized records fits.
+const RESPONSE_BYTES_MAX: usize = 160 << 20;
 const CONNECT_MAX: Duration = Duration::from_secs(2);
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Longest wait for a timestamp. A leader answers within milliseconds, and its last attempts take half a second.
+const RESPONSE_MAX: Duration = Duration::from_secs(10);
+/// Longest wait for a timestamp. A leader responds within milliseconds, and its last attempts take half a
+/// second.
 const TIMESTAMP_MAX: Duration = Duration::from_secs(1);
 /// Attempts to replace the record of the leader. One fails if the leader changes at this moment.
 const FENCE_TRIES: u32 = 10;
@@ -95,9 +97,9 @@ pub enum Holder {
 /// Whether the old group still gives out timestamps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Timestamps {
-    /// Every member answered that it does not lead, or does not run.
+    /// Every member responded that it does not lead, or does not run.
     Refused,
-    /// No member gave one out, but one did not answer clearly. The text names it.
+    /// No member gave one out, but one did not respond clearly. The text names it.
     Unknown(String),
     /// The member with this name gave one out.
     Given(String),
@@ -115,19 +117,20 @@ impl OldGroup {
         let channel = dial(&address, &tls);
         let call = "GetMembers";
         let mut pd = PdClient::new(channel.clone());
-        let answer = ask(&address, call, pd.get_members(GetMembersRequest::default())).await?;
+        let response = ask(&address, call, pd.get_members(GetMembersRequest::default())).await?;
         let malformed = |what: &str| Error::Malformed { call, what: format!("{address}: {what}") };
-        let cluster_id = answer.header.as_ref().map_or(0, |header| header.cluster_id);
+        let cluster_id = response.header.as_ref().map_or(0, |header| header.cluster_id);
         if cluster_id == 0 {
             return Err(malformed("it has no cluster ID"));
         }
-        if answer.members.is_empty() {
+        if response.members.is_empty() {
             return Err(malformed("it names no members"));
         }
-        let leader_url = answer.leader.and_then(|leader| leader.client_urls.into_iter().next());
-        // tikv/pd gets its list from any member, so it can be that of a new group, without the members that are not replaced.
+        let leader_url = response.leader.and_then(|leader| leader.client_urls.into_iter().next());
+        // tikv/pd gets its list from any member, so it can be that of a new group, without the members that
+        // are not replaced.
         let described = |listed: Member| {
-            answer
+            response
                 .members
                 .iter()
                 .find(|member| member.member_id == listed.member_id)
@@ -136,13 +139,13 @@ impl OldGroup {
         };
         let members = match etcd::members(channel.clone()).await {
             Some(listed) => listed.into_iter().map(described).collect(),
-            None => answer.members,
+            None => response.members,
         };
         Ok(OldGroup { tls, address, channel, cluster_id, members, leader_url })
     }
 
-    /// The group at one of its members, which is not asked for anything yet and may have lost its quorum. `None` if no client
-    /// URL of the member is valid.
+    /// The group at one of its members, which is not asked for anything yet and may have lost its quorum.
+    /// `None` if no client URL of the member is valid.
     pub fn at(member: &Member, cluster_id: u64, tls: &Tls) -> Option<OldGroup> {
         let address = member.client_urls.iter().find_map(|url| Address::parse(url, tls).ok())?;
         let (channel, members) = (dial(&address, tls), vec![member.clone()]);
@@ -183,20 +186,21 @@ impl OldGroup {
         format!("/pd/{}/{path}", self.cluster_id)
     }
 
-    /// Reads all records at one revision, in the order of their keys. Records of Regions are left out, because there may
-    /// be millions. Fails if the records are too large to be taken over.
+    /// Reads all records at one revision, in the order of their keys. Records of Regions are left out,
+    /// because there may be millions. Fails if the records are too large to be taken over.
     pub async fn records(&self) -> Result<Vec<KeyValue>> {
         let (records, oversized) = self.records_that_fit().await?;
         oversized.map_or(Ok(records), |what| Err(too_large(what)))
     }
 
-    /// Like [`OldGroup::records_that_fit`], but reads what this one member has applied, which needs no quorum. Returns the
-    /// revision with the records.
+    /// Like [`OldGroup::records_that_fit`], but reads what this one member has applied, which needs no
+    /// quorum. Returns the revision with the records.
     pub async fn last_records(&self) -> Result<(i64, Vec<KeyValue>)> {
         self.read_all(true).await.map(|(revision, records, _)| (revision, records))
     }
 
-    /// Like [`OldGroup::records`], but leaves out single records that are too large, and describes the first of them.
+    /// Like [`OldGroup::records`], but leaves out single records that are too large, and describes the first
+    /// of them.
     pub async fn records_that_fit(&self) -> Result<(Vec<KeyValue>, Option<String>)> {
         self.read_all(false).await.map(|(_, records, oversized)| (records, oversized))
     }
@@ -215,17 +219,18 @@ impl OldGroup {
                 serializable,
                 ..Default::default()
             };
-            let answer = self.range(request).await?;
-            // All later pages are read at the revision of the first one. Their own headers have etcd's newest revision.
+            let response = self.range(request).await?;
+            // All later pages are read at the revision of the first one. Their own headers have etcd's newest
+            // revision.
             if revision == 0 {
-                revision = answer.header.as_ref().map_or(0, |header| header.revision);
+                revision = response.header.as_ref().map_or(0, |header| header.revision);
             }
-            let Some(last) = answer.kvs.last() else { return Ok((revision, records, oversized)) };
+            let Some(last) = response.kvs.last() else { return Ok((revision, records, oversized)) };
             key = match last.key.starts_with(&regions) {
                 true => after_regions.clone(),
                 false => Bytes::from([last.key.as_ref(), &[0]].concat()),
             };
-            for record in answer.kvs {
+            for record in response.kvs {
                 let size = record.key.len() + record.value.len();
                 bytes += size;
                 if record.key.starts_with(&regions) {
@@ -243,7 +248,7 @@ impl OldGroup {
                     records.push(record);
                 }
             }
-            if !answer.more {
+            if !response.more {
                 return Ok((revision, records, oversized));
             }
         }
@@ -296,8 +301,8 @@ impl OldGroup {
         self.microservice_obstacle(records).await
     }
 
-    /// Why the end of the old leader could not be seen from here. [`OldGroup::timestamps`] takes a refused connection for a
-    /// stopped member, which is only right if the leader can be reached while it runs.
+    /// Why the end of the old leader could not be seen from here. [`OldGroup::timestamps`] takes a refused
+    /// connection for a stopped member, which is only right if the leader can be reached while it runs.
     pub async fn unreachable_leader(&self) -> Option<String> {
         if let Timestamps::Given(_) = self.timestamps().await {
             return None;
@@ -321,8 +326,8 @@ impl OldGroup {
         Ok(holder(self.leader().await?.as_ref()))
     }
 
-    /// Gives the leader record to `owner`, a member of a new group, unless such a member already owns it. Returns the
-    /// member that owns the record afterwards.
+    /// Gives the leader record to `owner`, a member of a new group, unless such a member already owns it.
+    /// Returns the member that owns the record afterwards.
     pub async fn fence(&self, owner: &Member) -> Result<Member> {
         for _ in 0..FENCE_TRIES {
             let leader = self.leader().await?;
@@ -350,7 +355,7 @@ impl OldGroup {
     /// Asks every member for a timestamp.
     pub async fn timestamps(&self) -> Timestamps {
         let asked = join_all(self.members.iter().map(|member| self.timestamp_of(member))).await;
-        let weight = |answer: &Timestamps| match answer {
+        let weight = |response: &Timestamps| match response {
             Timestamps::Refused => 0,
             Timestamps::Unknown(_) => 1,
             Timestamps::Given(_) => 2,
@@ -390,12 +395,12 @@ impl OldGroup {
     async fn timestamp_at(&self, address: &Address) -> std::result::Result<i64, Status> {
         let request =
             TsoRequest { header: header::request_header(self.cluster_id), count: 1, ..Default::default() };
-        let answers = PdClient::new(dial(address, &self.tls)).tso(tokio_stream::iter([request])).await;
-        let answer = answers?.into_inner().message().await?;
-        let answer = answer.ok_or_else(|| Status::unavailable("the stream ended"))?;
-        match answer.header.and_then(|header| header.error) {
+        let responses = PdClient::new(dial(address, &self.tls)).tso(tokio_stream::iter([request])).await;
+        let response = responses?.into_inner().message().await?;
+        let response = response.ok_or_else(|| Status::unavailable("the stream ended"))?;
+        match response.header.and_then(|header| header.error) {
             Some(error) => Err(Status::unknown(error.message)),
-            None => Ok(answer.timestamp.unwrap_or_default().physical),
+            None => Ok(response.timestamp.unwrap_or_default().physical),
         }
     }
 
@@ -427,7 +432,7 @@ impl OldGroup {
     }
 
     fn kv(&self) -> KvClient<Channel> {
-        KvClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        KvClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 }
 
@@ -467,18 +472,21 @@ fn dial(address: &Address, tls: &Tls) -> Channel {
     tls.lazy_channel(&endpoint.connect_timeout(CONNECT_MAX).tcp_nodelay(true))
 }
 
-/// Waits for an answer for at most [`ANSWER_MAX`].
+/// Waits for a response for at most [`RESPONSE_MAX`].
 async fn ask<T>(
     address: &Address,
     call: &'static str,
-    answer: impl Future<Output = std::result::Result<tonic::Response<T>, Status>>,
+    response: impl Future<Output = std::result::Result<tonic::Response<T>, Status>>,
 ) -> Result<T> {
-    match timeout(ANSWER_MAX, answer).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
+    match timeout(RESPONSE_MAX, response).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(refused(address, call, status.code(), status.message())),
-        Err(_) => {
-            Err(refused(address, call, Code::DeadlineExceeded, &format!("no response within {ANSWER_MAX:?}")))
-        }
+        Err(_) => Err(refused(
+            address,
+            call,
+            Code::DeadlineExceeded,
+            &format!("no response within {RESPONSE_MAX:?}"),
+        )),
     }
 }
 

@@ -1,5 +1,5 @@
-//! The operator's permission to replace the members of a tikv/pd in place. It is a record in the old etcd, so each member's
-//! data directory has it.
+//! The operator's permission to replace the members of a tikv/pd in place. It is a record in the old etcd, so
+//! each member's data directory has it.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,7 +10,8 @@ use tonic::Code;
 use super::{OldGroup, delete, put, refused, unchanged};
 use crate::{Error, Result};
 
-/// With fewer members, the old group would lose its quorum with the first replaced one, and could not be fenced.
+/// With fewer members, the old group would lose its quorum with the first replaced one, and could not be
+/// fenced.
 const MEMBERS_MIN: usize = 3;
 
 impl OldGroup {
@@ -37,8 +38,8 @@ impl OldGroup {
         None
     }
 
-    /// Gives a new permit, and waits until every member has applied it. Members that were replaced under an earlier one do not
-    /// continue from their data, which is outdated if tikv/pd has served since.
+    /// Gives a new permit, and waits until every member has applied it. Members that were replaced under an
+    /// earlier one do not continue from their data, which is outdated if tikv/pd has served since.
     pub async fn allow_replacement(&self) -> Result<()> {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let given_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);

@@ -1,4 +1,4 @@
-//! Merges the requests of several callers into one, and distributes its answer among them.
+//! Merges the requests of several callers into one, and distributes its response among them.
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -13,14 +13,14 @@ pub(super) struct TimestampRequest {
 
 impl TimestampRequest {
     pub fn new(count: u32) -> (TimestampRequest, oneshot::Receiver<Result<TimestampRange>>) {
-        let (reply, answer) = oneshot::channel();
-        (TimestampRequest { count, reply }, answer)
+        let (reply, response) = oneshot::channel();
+        (TimestampRequest { count, reply }, response)
     }
 }
 
-/// The callers whose timestamps are in one request to PD. They stay here until they are answered. After a broken
-/// stream, PD is asked for them again. This is safe, because they still wait, and any later timestamp is valid for
-/// them.
+/// The callers whose timestamps are in one request to PD. They stay here until they are served. After a
+/// broken stream, PD is asked for them again. This is safe, because they still wait, and any later timestamp
+/// is valid for them.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     asks: Vec<TimestampRequest>,
@@ -32,7 +32,8 @@ impl Batch {
         self.asks.is_empty()
     }
 
-    /// Number of timestamps in the request. It is below twice [`COUNT_MAX`], so one millisecond has enough of them.
+    /// Number of timestamps in the request. It is below twice [`COUNT_MAX`], so one millisecond has enough of
+    /// them.
     pub fn count(&self) -> u32 {
         self.count
     }
@@ -60,9 +61,9 @@ impl Batch {
         self.count = self.asks.iter().map(|ask| ask.count).sum();
     }
 
-    /// Gives each caller its part of `range`, which has [`Batch::count`] timestamps. The first caller gets the lowest
-    /// ones.
-    pub fn answer(&mut self, mut range: TimestampRange) {
+    /// Gives each caller its part of `range`, which has [`Batch::count`] timestamps. The first caller gets
+    /// the lowest ones.
+    pub fn respond(&mut self, mut range: TimestampRange) {
         self.count = 0;
         for ask in self.asks.drain(..) {
             // If a caller no longer waits, its part stays unused.
@@ -94,7 +95,7 @@ mod tests {
         drop(of_b);
         batch.drop_abandoned();
         assert_eq!(batch.count(), 3);
-        batch.answer(TimestampRange { last: Timestamp { physical_ms: 9, logical: 12 }, count: 3 });
+        batch.respond(TimestampRange { last: Timestamp { physical_ms: 9, logical: 12 }, count: 3 });
         let got = |range: TimestampRange| range.iter().map(|ts| ts.logical).collect::<Vec<_>>();
         assert_eq!(got(of_a.try_recv().unwrap().unwrap()), [10, 11]);
         assert_eq!(got(of_c.try_recv().unwrap().unwrap()), [12]);
@@ -104,11 +105,11 @@ mod tests {
     #[test]
     fn a_request_stops_growing_at_its_bound() {
         let (asks, mut waiting) = mpsc::channel(8);
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for _ in 0..4 {
-            let (ask, answer) = TimestampRequest::new(COUNT_MAX / 2 + 1);
+            let (ask, response) = TimestampRequest::new(COUNT_MAX / 2 + 1);
             asks.try_send(ask).unwrap();
-            answers.push(answer);
+            responses.push(response);
         }
         let mut batch = Batch::default();
         batch.fill(&mut waiting);

@@ -1,8 +1,8 @@
 //! Timestamps. Many callers share one stream.
 //!
-//! Only one request is in flight at a time. Callers that arrive in the meantime share the next request. A single caller
-//! waits for one round trip. A thousand callers wait for two, and the server receives one request instead of a
-//! thousand.
+//! Only one request is in flight at a time. Callers that arrive in the meantime share the next request. A
+//! single caller waits for one round trip. A thousand callers wait for two, and the server receives one
+//! request instead of a thousand.
 
 mod batch;
 mod stream;
@@ -50,10 +50,10 @@ impl Tso {
             return Err(Error::BadArgument { call: TSO, what });
         }
         let started = Instant::now();
-        let (ask, answer) = TimestampRequest::new(count);
+        let (ask, response) = TimestampRequest::new(count);
         let wait = async {
             self.asks.send(ask).await.map_err(|_| Error::Closed)?;
-            answer.await.map_err(|_| Error::Closed)?
+            response.await.map_err(|_| Error::Closed)?
         };
         match timeout_at(started + limit, wait).await {
             Ok(outcome) => outcome,

@@ -1,4 +1,5 @@
-//! The task that gets the timestamps. It uses one stream to the current leader, as long as the leader answers.
+//! The task that gets the timestamps. It uses one stream to the current leader, as long as the leader
+//! responds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::discovery::{Discovery, KnownLeader};
 use crate::retry::{AttemptFailure, Backoff};
 use crate::{Error, header};
 
-/// How far the limit for an answer can grow while no leader answers, as a multiple of the first limit.
+/// How far the limit for a response can grow while no leader responds, as a multiple of the first limit.
 const TIMEOUT_GROWTH: u32 = 4;
 
 /// Serves callers until the last one is gone.
@@ -41,10 +42,10 @@ pub(super) async fn serve(
         }
         let failure = match server.discovery.find(failed_leader.as_ref()).await {
             Ok(lead) => {
-                let mut answered = false;
-                let end = server.one_stream(&lead, &mut answered).await;
+                let mut responded = false;
+                let end = server.one_stream(&lead, &mut responded).await;
                 failed_leader = Some(lead);
-                if answered {
+                if responded {
                     backoff.reset();
                 }
                 match end {
@@ -79,35 +80,36 @@ struct Server {
 }
 
 impl Server {
-    /// Sends requests and reads answers on one stream. `pending` must not be empty. Returns `Ok` when all callers are
-    /// gone.
-    async fn one_stream(&mut self, lead: &KnownLeader, answered: &mut bool) -> Result<(), AttemptFailure> {
+    /// Sends requests and reads responses on one stream. `pending` must not be empty. Returns `Ok` when all
+    /// callers are gone.
+    async fn one_stream(&mut self, lead: &KnownLeader, responded: &mut bool) -> Result<(), AttemptFailure> {
         // At most one request is in flight, so the channel never fills.
         let (requests, outgoing) = mpsc::channel(1);
-        // The first request is sent before the stream is open, because some servers open it only after they have
-        // received something.
+        // The first request is sent before the stream is open, because some servers open it only after they
+        // have received something.
         self.ask(&requests)?;
         let name = &lead.leader.name;
         let mut stub = self.discovery.stub(lead);
         let opening = timeout(self.max_wait, stub.tso(ReceiverStream::new(outgoing))).await;
-        let mut answers = match opening {
-            Ok(Ok(answers)) => answers.into_inner(),
+        let mut responses = match opening {
+            Ok(Ok(responses)) => responses.into_inner(),
             Ok(Err(status)) => return Err(AttemptFailure::of_status(TSO, name, &status)),
             Err(_) => return Err(self.time_out(name)),
         };
         loop {
-            let Ok(answer) = timeout(self.max_wait, next_answer(&mut answers, name)).await else {
+            let Ok(response) = timeout(self.max_wait, next_response(&mut responses, name)).await else {
                 return Err(self.time_out(name));
             };
-            let range = self.judge(answer?, name)?;
-            self.pending.answer(range);
+            let range = self.judge(response?, name)?;
+            self.pending.respond(range);
             self.max_wait = self.silence;
-            *answered = true;
+            *responded = true;
             while self.pending.is_empty() {
                 tokio::select! {
                     biased;
-                    // No answer is due now. If one arrived, it would later be taken for the answer to another request.
-                    extra = next_answer(&mut answers, name) => {
+                    // No response is due now. If one arrived, it would later be taken for the response to
+                    // another request.
+                    extra = next_response(&mut responses, name) => {
                         extra?;
                         return Err(AttemptFailure::NotLeader(format!("{name} responded without a request")));
                     }
@@ -139,10 +141,10 @@ impl Server {
         AttemptFailure::NotLeader(format!("{name} owed timestamps for {} ms", waited.as_millis()))
     }
 
-    /// Checks an answer to the pending request, and returns its timestamps.
-    fn judge(&mut self, answer: TsoResponse, name: &str) -> Result<TimestampRange, AttemptFailure> {
-        header::check(TSO, self.discovery.cluster_id(), answer.header.as_ref())?;
-        let range = range_of(&answer, self.pending.count())
+    /// Checks a response to the pending request, and returns its timestamps.
+    fn judge(&mut self, response: TsoResponse, name: &str) -> Result<TimestampRange, AttemptFailure> {
+        header::check(TSO, self.discovery.cluster_id(), response.header.as_ref())?;
+        let range = range_of(&response, self.pending.count())
             .map_err(|what| AttemptFailure::NotLeader(format!("{name}: malformed response: {what}")))?;
         if let Some(previous) = self.highest
             && range.first() <= previous
@@ -154,23 +156,23 @@ impl Server {
     }
 }
 
-async fn next_answer(
-    answers: &mut Streaming<TsoResponse>,
+async fn next_response(
+    responses: &mut Streaming<TsoResponse>,
     name: &str,
 ) -> Result<TsoResponse, AttemptFailure> {
-    match answers.message().await {
-        Ok(Some(answer)) => Ok(answer),
+    match responses.message().await {
+        Ok(Some(response)) => Ok(response),
         Ok(None) => Err(AttemptFailure::NotLeader(format!("{name} closed the stream"))),
         Err(status) => Err(AttemptFailure::of_status(TSO, name, &status)),
     }
 }
 
-/// Reads an answer to a request for `asked` timestamps. The error says what is wrong with it.
-fn range_of(answer: &TsoResponse, asked: u32) -> Result<TimestampRange, String> {
-    if answer.count != asked {
-        return Err(format!("{} timestamps instead of {asked}", answer.count));
+/// Reads a response to a request for `asked` timestamps. The error says what is wrong with it.
+fn range_of(response: &TsoResponse, asked: u32) -> Result<TimestampRange, String> {
+    if response.count != asked {
+        return Err(format!("{} timestamps instead of {asked}", response.count));
     }
-    let Some(highest) = &answer.timestamp else { return Err("no timestamp".to_string()) };
+    let Some(highest) = &response.timestamp else { return Err("no timestamp".to_string()) };
     if highest.suffix_bits != 0 {
         return Err(format!("{} suffix bits", highest.suffix_bits));
     }
@@ -188,25 +190,25 @@ mod tests {
 
     use super::*;
 
-    fn answer(count: u32, physical: i64, logical: i64) -> TsoResponse {
+    fn respond(count: u32, physical: i64, logical: i64) -> TsoResponse {
         let timestamp = pdpb::Timestamp { physical, logical, suffix_bits: 0 };
         TsoResponse { header: None, count, timestamp: Some(timestamp) }
     }
 
     #[test]
-    fn answers_that_break_the_rule_are_refused() {
-        assert_eq!(range_of(&answer(3, 5, 2), 3).unwrap().first().logical, 0);
-        assert!(range_of(&answer(1, 5, Timestamp::LOGICAL_END - 1), 1).is_ok());
+    fn responses_that_break_the_rule_are_refused() {
+        assert_eq!(range_of(&respond(3, 5, 2), 3).unwrap().first().logical, 0);
+        assert!(range_of(&respond(1, 5, Timestamp::LOGICAL_END - 1), 1).is_ok());
         for (bad, asked) in [
-            (answer(2, 5, 9), 3),
-            (answer(3, 5, 1), 3),
-            (answer(1, 5, Timestamp::LOGICAL_END), 1),
-            (answer(1, 0, 9), 1),
+            (respond(2, 5, 9), 3),
+            (respond(3, 5, 1), 3),
+            (respond(1, 5, Timestamp::LOGICAL_END), 1),
+            (respond(1, 0, 9), 1),
             (TsoResponse { header: None, count: 1, timestamp: None }, 1),
         ] {
             assert!(range_of(&bad, asked).is_err(), "{bad:?} was accepted");
         }
-        let mut with_suffix = answer(1, 5, 9);
+        let mut with_suffix = respond(1, 5, 9);
         with_suffix.timestamp.as_mut().unwrap().suffix_bits = 2;
         assert!(range_of(&with_suffix, 1).is_err());
     }

@@ -17,7 +17,8 @@ impl Timestamp {
     /// The lowest number that is too large for a logical part.
     pub const LOGICAL_END: i64 = 1 << Self::LOGICAL_BITS;
 
-    /// The timestamp as one number, which TiKV uses as a version: `physical << 18 | logical`. The order stays the same.
+    /// The timestamp as one number, which TiKV uses as a version: `physical << 18 | logical`. The order stays
+    /// the same.
     pub fn version(self) -> u64 {
         (self.physical_ms.cast_unsigned() << Self::LOGICAL_BITS) | self.logical.cast_unsigned()
     }
@@ -29,10 +30,10 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// `count` timestamps of one answer. They have the same millisecond and consecutive logical parts.
+/// `count` timestamps of one response. They have the same millisecond and consecutive logical parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampRange {
-    /// The highest timestamp, which is the only one in PD's answer.
+    /// The highest timestamp, which is the only one in PD's response.
     pub last: Timestamp,
     /// Number of timestamps, at least 1.
     pub count: u32,

@@ -18,10 +18,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub const CLUSTER: u64 = 77;
 
-/// A fault in the answer to a timestamp request. Each one affects a single answer.
+/// A fault in the response to a timestamp request. Each one affects a single response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TsoFault {
-    /// The answer is sent twice.
+    /// The response is sent twice.
     Twice,
     WrongCount,
     /// The timestamp is much too old.
@@ -32,7 +32,7 @@ pub enum TsoFault {
 #[derive(Debug)]
 struct World {
     leader: watch::Sender<usize>,
-    /// The physical part of the last answer. Every answer uses a new millisecond.
+    /// The physical part of the last response. Every response uses a new millisecond.
     physical: Mutex<i64>,
     ids: Mutex<u64>,
     tso_requests: Mutex<Vec<u32>>,
@@ -41,9 +41,9 @@ struct World {
     tso_closed: watch::Sender<u32>,
     /// Members that name a fixed member as leader, whoever leads.
     misinformed: Mutex<BTreeMap<usize, usize>>,
-    /// Number of answers to GetMembers by these members.
-    misinformed_answers: watch::Sender<u32>,
-    /// Whether answers to AllocID are held back.
+    /// Number of responses to GetMembers by these members.
+    misinformed_responses: watch::Sender<u32>,
+    /// Whether responses to AllocID are held back.
     alloc_held: watch::Sender<bool>,
     alloc_calls: Mutex<u32>,
     heartbeats: watch::Sender<Vec<(usize, pdpb::RegionHeartbeatRequest)>>,
@@ -72,7 +72,7 @@ impl Fake {
             tso_fault: Mutex::default(),
             tso_closed: watch::Sender::default(),
             misinformed: Mutex::default(),
-            misinformed_answers: watch::Sender::default(),
+            misinformed_responses: watch::Sender::default(),
             alloc_held: watch::Sender::default(),
             alloc_calls: Mutex::default(),
             heartbeats: watch::Sender::default(),
@@ -107,7 +107,7 @@ impl Fake {
         self.world.members.lock().unwrap().iter().map(|member| member.client_urls[0].clone()).collect()
     }
 
-    /// Makes this member the leader. The old one answers "not leader" and ends its streams.
+    /// Makes this member the leader. The old one responds with "not leader" and ends its streams.
     pub fn lead(&self, index: usize) {
         self.world.leader.send_replace(index);
     }
@@ -117,13 +117,13 @@ impl Fake {
         self.world.misinformed.lock().unwrap().insert(member, leader);
     }
 
-    /// Waits until misinformed members have answered `count` times.
-    pub async fn misinformed_answers(&self, count: u32) {
-        let mut answers = self.world.misinformed_answers.subscribe();
-        answers.wait_for(|answers| *answers >= count).await.unwrap();
+    /// Waits until misinformed members have responded `count` times.
+    pub async fn misinformed_responses(&self, count: u32) {
+        let mut responses = self.world.misinformed_responses.subscribe();
+        responses.wait_for(|responses| *responses >= count).await.unwrap();
     }
 
-    /// Holds back the answers to AllocID, or releases them.
+    /// Holds back the responses to AllocID, or releases them.
     pub fn hold_alloc(&self, held: bool) {
         self.world.alloc_held.send_replace(held);
     }
@@ -132,7 +132,7 @@ impl Fake {
         *self.world.alloc_calls.lock().unwrap()
     }
 
-    /// Makes this member hang. It answers nothing, but keeps its connections, like a stopped process.
+    /// Makes this member hang. It does not respond, but keeps its connections, like a stopped process.
     pub fn hang(&self, index: usize) {
         self.hung[index].send_replace(true);
     }
@@ -153,7 +153,8 @@ impl Fake {
         tokio::time::timeout(Duration::from_secs(20), wait).await.expect("the stream stays open").unwrap();
     }
 
-    /// Waits until there are `count` heartbeats. Returns them in order, each with the member that received it.
+    /// Waits until there are `count` heartbeats. Returns them in order, each with the member that received
+    /// it.
     pub async fn heartbeats(&self, count: usize) -> Vec<(usize, pdpb::RegionHeartbeatRequest)> {
         let mut seen = self.world.heartbeats.subscribe();
         seen.wait_for(|all| all.len() >= count).await.unwrap().clone()
@@ -221,7 +222,7 @@ impl Pd for Service {
         let members = self.world.members.lock().unwrap().clone();
         let misinformed = self.world.misinformed.lock().unwrap().get(&self.index).copied();
         if misinformed.is_some() {
-            self.world.misinformed_answers.send_modify(|answers| *answers += 1);
+            self.world.misinformed_responses.send_modify(|responses| *responses += 1);
         }
         let leader = members.get(misinformed.unwrap_or(*self.world.leader.borrow())).cloned();
         Ok(Response::new(pdpb::GetMembersResponse {
@@ -267,7 +268,7 @@ impl Pd for Service {
         request: Request<Streaming<pdpb::TsoRequest>>,
     ) -> Result<Response<BoxStream<pdpb::TsoResponse>>, Status> {
         self.leading().await?;
-        let (answers, outgoing) = mpsc::channel(4);
+        let (responses, outgoing) = mpsc::channel(4);
         let service = self.clone();
         let mut requests = request.into_inner();
         tokio::spawn(async move {
@@ -275,7 +276,7 @@ impl Pd for Service {
                 let asked = tokio::select! {
                     asked = requests.next() => asked,
                     () = service.superseded() => {
-                        let _ = answers.send(Err(not_leader())).await;
+                        let _ = responses.send(Err(not_leader())).await;
                         return;
                     }
                 };
@@ -285,7 +286,7 @@ impl Pd for Service {
                 };
                 service.awake().await;
                 if let Err(status) = service.leading().await {
-                    let _ = answers.send(Err(status)).await;
+                    let _ = responses.send(Err(status)).await;
                     return;
                 }
                 service.world.tso_requests.lock().unwrap().push(asked.count);
@@ -299,12 +300,12 @@ impl Pd for Service {
                 let timestamp =
                     pdpb::Timestamp { physical, logical: i64::from(asked.count) + 4, suffix_bits: 0 };
                 let count = asked.count + u32::from(fault == Some(TsoFault::WrongCount));
-                let answer =
+                let response =
                     pdpb::TsoResponse { header: service.header(), count, timestamp: Some(timestamp) };
                 if fault == Some(TsoFault::Twice) {
-                    let _ = answers.send(Ok(answer.clone())).await;
+                    let _ = responses.send(Ok(response.clone())).await;
                 }
-                if answers.send(Ok(answer)).await.is_err() {
+                if responses.send(Ok(response)).await.is_err() {
                     return;
                 }
             }
@@ -320,8 +321,8 @@ impl Pd for Service {
         let mut requests = request.into_inner();
         // Some real servers also send nothing, not even the headers, before they have received something.
         let Some(first) = requests.next().await else { return Err(Status::cancelled("nothing came")) };
-        let (answers, outgoing) = mpsc::channel(4);
-        self.world.commands.lock().unwrap().insert(self.index, answers.clone());
+        let (responses, outgoing) = mpsc::channel(4);
+        self.world.commands.lock().unwrap().insert(self.index, responses.clone());
         let index = self.index;
         self.world.heartbeats.send_modify(|all| all.push((index, first.unwrap())));
         let service = self.clone();
@@ -335,7 +336,7 @@ impl Pd for Service {
                         Some(Err(_)) | None => return,
                     },
                     () = service.superseded() => {
-                        let _ = answers.send(Err(not_leader())).await;
+                        let _ = responses.send(Err(not_leader())).await;
                         return;
                     }
                 }

@@ -73,8 +73,8 @@ async fn a_hung_leader_holds_a_call_for_one_attempt_only() {
 #[tokio::test]
 async fn a_slow_leader_is_not_left_because_members_name_an_old_one() {
     let fake = Fake::start(4).await;
-    // Attempts are long, but the client doubts the leader at once. So it asks the members again and again while the
-    // leader is slow.
+    // Attempts are long, but the client doubts the leader at once. So it asks the members again and again
+    // while the leader is slow.
     let options = Options {
         silence: Duration::from_millis(10),
         attempt_timeout: Duration::from_secs(30),
@@ -90,7 +90,7 @@ async fn a_slow_leader_is_not_left_because_members_name_an_old_one() {
         let client = client.clone();
         async move { client.alloc_id().await }
     });
-    fake.misinformed_answers(20).await;
+    fake.misinformed_responses(20).await;
     fake.hold_alloc(false);
     assert_eq!(slow.await.unwrap().unwrap(), 1);
     assert_eq!(fake.alloc_calls(), 1);

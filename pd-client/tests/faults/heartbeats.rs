@@ -14,7 +14,7 @@ async fn opened_on(events: &mut HeartbeatEvents) -> String {
         match events.next().await.unwrap() {
             HeartbeatEvent::Opened(leader) => return leader.name,
             HeartbeatEvent::Lost(_) => {}
-            HeartbeatEvent::Answer(answer) => panic!("{answer:?}"),
+            HeartbeatEvent::Answer(response) => panic!("{response:?}"),
         }
     }
 }
@@ -38,7 +38,7 @@ async fn heartbeats_go_out_with_our_header_and_commands_come_in() {
     fake.command(0, keepalive).await;
     fake.command(0, command.clone()).await;
     match events.next().await.unwrap() {
-        HeartbeatEvent::Answer(answer) => assert_eq!(*answer, command),
+        HeartbeatEvent::Answer(response) => assert_eq!(*response, command),
         other => panic!("{other:?}"),
     }
 }

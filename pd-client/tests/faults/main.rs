@@ -1,4 +1,4 @@
-//! The client with members that hang, lose leadership, or answer wrongly.
+//! The client with members that hang, lose leadership, or respond wrongly.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test ends at what it did not expect")]
 

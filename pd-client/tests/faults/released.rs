@@ -1,5 +1,5 @@
-//! A program written for the first release. It must compile and run unchanged: do not adapt it to a change of the crate.
-//! It uses all public items, and matches all cases of the errors.
+//! A program written for the first release. It must compile and run unchanged: do not adapt it to a change of
+//! the crate. It uses all public items, and matches all cases of the errors.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -31,7 +31,7 @@ fn is_temporary(error: &Error) -> bool {
     }
 }
 
-/// The calls that [`Fake`] does not answer.
+/// The calls that [`Fake`] does not respond.
 async fn other_calls(client: Client, store: metapb::Store, region: metapb::Region) -> Result<()> {
     if !client.is_bootstrapped().await? {
         client.bootstrap(store.clone(), region.clone()).await?;
@@ -83,7 +83,7 @@ async fn a_program_of_the_first_release_runs() {
     let (sender, mut events): (HeartbeatSender, HeartbeatEvents) = client.region_heartbeats();
     match events.next().await.unwrap() {
         HeartbeatEvent::Opened(leader) => assert_eq!(leader.name, "pd-1"),
-        HeartbeatEvent::Answer(answer) => panic!("{answer:?}"),
+        HeartbeatEvent::Answer(response) => panic!("{response:?}"),
         HeartbeatEvent::Lost(reason) => panic!("{reason}"),
     }
     let sent: std::result::Result<(), NotSent> = sender.send(pdpb::RegionHeartbeatRequest::default()).await;

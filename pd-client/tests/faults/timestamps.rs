@@ -69,7 +69,7 @@ async fn a_hung_leader_is_left_although_its_stream_stays_open() {
 }
 
 #[tokio::test]
-async fn an_answer_to_nobody_ends_the_stream_and_is_given_to_nobody() {
+async fn a_response_to_nobody_ends_the_stream_and_is_given_to_nobody() {
     let fake = Fake::start(1).await;
     let client = Client::connect(fake.endpoints()).await.unwrap();
     let mut seen = BTreeSet::new();

@@ -1,4 +1,5 @@
-//! Bootstrap of a cluster. The first store sends its own record and the first Region, which covers the whole key space.
+//! Bootstrap of a cluster. The first store sends its own record and the first Region, which covers the whole
+//! key space.
 
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};

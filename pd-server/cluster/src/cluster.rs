@@ -1,5 +1,5 @@
-//! The handle of a running cluster. Handlers send requests to the owner through it, and read the Regions and stores that the
-//! owner publishes.
+//! The handle of a running cluster. Handlers send requests to the owner through it, and read the Regions and
+//! stores that the owner publishes.
 
 use std::sync::Arc;
 
@@ -26,7 +26,9 @@ use crate::metrics::Metrics;
 use crate::operators::tally::OperatorTally;
 use crate::owner::clock::{self, PlannerClock};
 use crate::owner::load::OwnerLoad;
-use crate::owner::requests::{self, AskSplit, CallError, HeartbeatBatch, ReplySender, Request, StoreAnswer};
+use crate::owner::requests::{
+    self, AskSplit, CallError, HeartbeatBatch, ReplySender, Request, StoreResponse,
+};
 use crate::owner::{Owner, OwnerParts, TaskContext};
 use crate::recovery::dr_auto_sync::DrAutoSync;
 use crate::recovery::unsafe_recovery::UnsafeRecovery;
@@ -41,7 +43,8 @@ use crate::stores::min_resolved::MinResolved;
 use crate::stores::{StoreHeartbeat, StoreRecords, changes, weights};
 use crate::{OperatorLogView, Reachability, Stores};
 
-/// Handle of a running cluster owner. The owner's thread ends when this value is dropped or the leader term is over.
+/// Handle of a running cluster owner. The owner's thread ends when this value is dropped or the leader term
+/// is over.
 pub struct Cluster {
     pub(crate) requests: mpsc::Sender<Request>,
     pub(crate) heartbeats: mpsc::Sender<HeartbeatBatch>,
@@ -69,10 +72,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Loads the stored data of the cluster and starts its owner. Returns `None` before the cluster is bootstrapped.
+    /// Loads the stored data of the cluster and starts its owner. Returns `None` before the cluster is
+    /// bootstrapped.
     ///
-    /// Call it on a thread of a runtime that may block, because it reads the disk. Cancelling `over` ends the owner. If
-    /// the owner dies of a defect, it cancels `over` itself.
+    /// Call it on a thread of a runtime that may block, because it reads the disk. Cancelling `over` ends the
+    /// owner. If the owner dies of a defect, it cancels `over` itself.
     pub(crate) fn start(
         pd: &Pd,
         term: Term,
@@ -204,7 +208,8 @@ impl Cluster {
         self.stores.load_full()
     }
 
-    /// True if scheduling is halted, by a user or by a recovery: the planner creates no operators and grants no splits.
+    /// True if scheduling is halted, by a user or by a recovery: the planner creates no operators and grants
+    /// no splits.
     pub fn halted(&self) -> bool {
         self.replicated_config.now().schedule.halt_scheduling.0 || self.is_recovering()
     }
@@ -247,7 +252,7 @@ impl Cluster {
         let _ = self.requests.send(request).await;
     }
 
-    pub async fn store_heartbeat(&self, stats: StoreHeartbeat) -> Result<StoreAnswer, CallError> {
+    pub async fn store_heartbeat(&self, stats: StoreHeartbeat) -> Result<StoreResponse, CallError> {
         self.call(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).await
     }
 
@@ -265,8 +270,8 @@ impl Cluster {
         self.call(|reply| Request::AskSplit(AskSplit { region, epoch, count, reply })).await
     }
 
-    /// Runs `work` on the owner's thread, between two events. It can ask the planner something or carry out a user
-    /// action. It must be short, because heartbeats wait for it.
+    /// Runs `work` on the owner's thread, between two events. It can ask the planner something or carry out a
+    /// user action. It must be short, because heartbeats wait for it.
     pub async fn plan<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Planner, Time) -> T + Send + 'static,
@@ -310,7 +315,8 @@ async fn follow_configuration(
     labels: Arc<RegionLabelOwner>,
     mut changes: watch::Receiver<Revision>,
 ) {
-    // A change may have edited the default rule after the rules were read, and before `changes` was subscribed.
+    // A change may have edited the default rule after the rules were read, and before `changes` was
+    // subscribed.
     rules.follow_configuration().await;
     while changes.changed().await.is_ok() {
         rules.follow_configuration().await;
@@ -350,8 +356,8 @@ fn spawn_owner(
     let failed = |error: std::io::Error| KvError::Storage(format!("cannot start the owner thread: {error}"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(failed)?;
     let work = move || {
-        // The leader term ends with this thread, whatever the cause: a member without an owner must not continue to
-        // response.
+        // The leader term ends with this thread, whatever the cause: a member without an owner must not
+        // continue to response.
         let guard = over.clone().drop_guard();
         let planner = runtime.block_on(owner.run(requests, heartbeats, over));
         loan.give_back(planner.into_regions());

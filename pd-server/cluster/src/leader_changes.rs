@@ -27,7 +27,8 @@ pub struct Leaders {
 struct History {
     leader: Option<String>,
     is_own: bool,
-    /// When the leader started to lead. `None` if there is no leader, or if it already led when this process started.
+    /// When the leader started to lead. `None` if there is no leader, or if it already led when this process
+    /// started.
     since_ms: Option<u64>,
     /// The last leader, while there is none.
     before: Option<String>,
@@ -79,8 +80,8 @@ impl Leaders {
 }
 
 impl History {
-    /// Notes the leader at `now_ms` in `term`. `is_own` means that it is this member. The last message of the previous
-    /// leader arrived `silent_ms` ago. Returns true if the leader changed.
+    /// Notes the leader at `now_ms` in `term`. `is_own` means that it is this member. The last message of the
+    /// previous leader arrived `silent_ms` ago. Returns true if the leader changed.
     fn see(&mut self, leader: Option<String>, is_own: bool, term: u64, now_ms: u64, silent_ms: u64) -> bool {
         if self.leader == leader {
             return false;
@@ -93,8 +94,8 @@ impl History {
             self.since_ms = None;
         }
         let Some(to) = leader else { return true };
-        // A leader that exists when this process starts may have led for days, so this is not a change. Only this
-        // member itself cannot have led before.
+        // A leader that exists when this process starts may have led for days, so this is not a change. Only
+        // this member itself cannot have led before.
         if self.before.is_none() && !is_own {
             return true;
         }

@@ -1,5 +1,5 @@
-//! A leader term: the time in which this member leads. Everything that belongs to it starts when the leader is ready,
-//! and ends together when leadership is lost.
+//! A leader term: the time in which this member leads. Everything that belongs to it starts when the leader
+//! is ready, and ends together when leadership is lost.
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -65,8 +65,8 @@ pub enum BootstrapError {
     Call(#[from] CallError),
 }
 
-/// A handle for one leader term. The handles of all requests share the [`TermState`], and differ only in the audit record
-/// that their writes are noted in.
+/// A handle for one leader term. The handles of all requests share the [`TermState`], and differ only in the
+/// audit record that their writes are noted in.
 pub struct LeaderSession {
     pub writer: Writer,
     /// Writes and leases of clients.
@@ -161,8 +161,8 @@ impl LeaderSession {
         let failed = over.clone().drop_guard();
         let groups = StoredGroups::load(&pd.kv)?;
         let writer = pd.kv.writer(term);
-        // This comes last, because the leases start to expire here, and clients cannot renew them before this function
-        // returns.
+        // This comes last, because the leases start to expire here, and clients cannot renew them before this
+        // function returns.
         let etcd = Etcd::begin(writer.clone(), keys.clone(), pd.limits.transactions.clone())?;
         tokio::spawn(over.clone().run_until_cancelled_owned(etcd.clone().expire()));
         tokio::spawn(
@@ -192,8 +192,8 @@ impl LeaderSession {
         Ok(Self { writer, etcd, resource_groups, state })
     }
 
-    /// Starts the owner of the cluster, if the group has one. Call it on a thread of a runtime that may block: right after
-    /// the start of this member, it waits until all Regions are read from the disk.
+    /// Starts the owner of the cluster, if the group has one. Call it on a thread of a runtime that may
+    /// block: right after the start of this member, it waits until all Regions are read from the disk.
     fn start_cluster(&self, rules: &RuleRecords) -> Result<(), KvError> {
         let cluster = Cluster::start(
             &self.pd,
@@ -228,8 +228,8 @@ impl LeaderSession {
         self.cluster.load_full().ok_or(NotBootstrapped)
     }
 
-    /// Confirms a response if this member still leads in this term. Call it after the state was read. A lease that
-    /// lapsed for a moment can come back within [`HOLD_MAX`].
+    /// Confirms a response if this member still leads in this term. Call it after the state was read. A lease
+    /// that lapsed for a moment can come back within [`HOLD_MAX`].
     pub fn confirm<T>(&self, response: T) -> impl Future<Output = Result<Confirmed<T>, NotLeader>> {
         self.pd.leadership.confirm(self.term, response)
     }
@@ -263,8 +263,8 @@ impl LeaderSession {
         stores.encoded(excludes_tombstones, self.begun.elapsed(), self.now_s().saturating_mul(1_000_000_000))
     }
 
-    /// Cancelled when the leader term is over. Each call returns a child token, for one stream. Streams check their
-    /// token often, and would compete for the lock of a shared one.
+    /// Cancelled when the leader term is over. Each call returns a child token, for one stream. Streams check
+    /// their token often, and would compete for the lock of a shared one.
     pub fn over(&self) -> CancellationToken {
         self.over.child_token()
     }
@@ -274,8 +274,8 @@ impl LeaderSession {
         self.over.cancelled()
     }
 
-    /// The context for a change of safe points. Its time comes from the wall clock, because timestamps can be set ahead
-    /// of the clock.
+    /// The context for a change of safe points. Its time comes from the wall clock, because timestamps can be
+    /// set ahead of the clock.
     pub fn gc_leader(&self) -> GcLeader<'_> {
         let now_s = self.now_s();
         let ttl_start_s = i64::try_from(self.ttl_start_ms() / 1_000).unwrap_or(i64::MAX);
@@ -306,8 +306,8 @@ impl LeaderSession {
         }
     }
 
-    /// Changes the configuration that the group shares. `by` is the author of the change. Returns once the change is
-    /// applied and the planner uses it. `edit` may run more than once.
+    /// Changes the configuration that the group shares. `by` is the author of the change. Returns once the
+    /// change is applied and the planner uses it. `edit` may run more than once.
     pub async fn configure(
         &self,
         by: &str,
@@ -344,12 +344,13 @@ impl LeaderSession {
         }
     }
 
-    /// Raises the last reserved ID for a tool that has used IDs of its own choice, if the conditions hold. All later IDs are
-    /// above it.
+    /// Raises the last reserved ID for a tool that has used IDs of its own choice, if the conditions hold.
+    /// All later IDs are above it.
     pub async fn raise_ids(&self, to: u64, conditions: Vec<Compare>) -> Result<TxnResult, IdError> {
         let done = self.pd.ids.raise(self.term, to, conditions).await?;
         if done.succeeded {
-            // The planner holds reserved IDs, which the tool may have used. This fails only if the planner has ended.
+            // The planner holds reserved IDs, which the tool may have used. This fails only if the planner
+            // has ended.
             if let Ok(cluster) = self.cluster() {
                 let _ = cluster.plan(move |planner, _| planner.use_ids_above(to)).await;
             }
@@ -358,8 +359,8 @@ impl LeaderSession {
         Ok(done)
     }
 
-    /// Creates the cluster with its first store and Region, in one transaction. Its owner runs before the response is
-    /// sent.
+    /// Creates the cluster with its first store and Region, in one transaction. Its owner runs before the
+    /// response is sent.
     pub async fn bootstrap(
         &self,
         store: Option<metapb::Store>,
@@ -375,8 +376,8 @@ impl LeaderSession {
         let txn = bootstrap::transaction(&self.keys, self.cluster_id, max_replicas, now_ns, &store, &region);
         let rules = self.standby.read(&self.keys).await.map_err(CallError::from)?;
         let done = self.writer.txn(txn).await.map_err(CallError::from)?;
-        // This reads the disk on this thread. That happens once in the life of a cluster, and a caller that gives up
-        // does not interrupt it.
+        // This reads the disk on this thread. That happens once in the life of a cluster, and a caller that
+        // gives up does not interrupt it.
         self.start_cluster(&rules).map_err(CallError::from)?;
         if !done.succeeded {
             return Err(BootstrapError::Already);
@@ -415,21 +416,21 @@ impl LeaderSessions {
         Self { pd, begun, current }
     }
 
-    /// The ID of another cluster for which this leader has received requests while its own cluster was empty. This happens
-    /// if an empty member is started at the URL of a lost group.
+    /// The ID of another cluster for which this leader has received requests while its own cluster was empty.
+    /// This happens if an empty member is started at the URL of a lost group.
     pub fn expected_cluster_id(&self) -> Option<u64> {
         let session = self.begun.borrow();
         Some(session.as_ref()?.expected_cluster_id.load(Relaxed)).filter(|id| *id != 0)
     }
 
-    /// The leader term in which this member may respond now. If the leader is not ready yet, the caller waits up to
-    /// [`HOLD_MAX`]. A member that does not lead rejects the request immediately.
+    /// The leader term in which this member may respond now. If the leader is not ready yet, the caller waits
+    /// up to [`HOLD_MAX`]. A member that does not lead rejects the request immediately.
     pub async fn serve(&self) -> Result<Arc<LeaderSession>, NotLeader> {
         self.wait_in(&self.current).await
     }
 
-    /// Like `serve`, but for calls that do not need the cluster, such as those for timestamps. They also work while this
-    /// member still reads its Regions after a start.
+    /// Like `serve`, but for calls that do not need the cluster, such as those for timestamps. They also work
+    /// while this member still reads its Regions after a start.
     pub async fn serve_without_cluster(&self) -> Result<Arc<LeaderSession>, NotLeader> {
         self.wait_in(&self.begun).await
     }
@@ -481,8 +482,8 @@ impl LeaderSessions {
 struct Published {
     begun: watch::Sender<Option<Arc<LeaderSession>>>,
     current: watch::Sender<Option<Arc<LeaderSession>>>,
-    /// Held while a cluster starts. A start goes on after the end of its term, and two of them would compete for the
-    /// Regions.
+    /// Held while a cluster starts. A start goes on after the end of its term, and two of them would compete
+    /// for the Regions.
     starting: Arc<Mutex<()>>,
 }
 

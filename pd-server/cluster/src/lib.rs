@@ -1,6 +1,6 @@
-//! Everything that exists only while a member leads: the [`LeaderSession`] of a term, and the [`Cluster`] with its stores,
-//! Regions, rules and operators. The planner belongs to a single thread, the owner, which takes requests over channels and
-//! publishes snapshots that handlers read without waiting for it.
+//! Everything that exists only while a member leads: the [`LeaderSession`] of a term, and the [`Cluster`]
+//! with its stores, Regions, rules and operators. The planner belongs to a single thread, the owner, which
+//! takes requests over channels and publishes snapshots that handlers read without waiting for it.
 //!
 //! This crate does not know gRPC calls, HTTP routes or the permissions of callers.
 
@@ -30,7 +30,7 @@ pub use operators::{OperatorRecord, OperatorStatus};
 pub use owner::forecast::ForecastError;
 pub use owner::load::{LoadView, QueueDepth};
 pub use owner::queries::{KnownStore, PlannerQueries};
-pub use owner::requests::{AskSplit, CallError, HeartbeatBatch, Request, StoreAnswer};
+pub use owner::requests::{AskSplit, CallError, HeartbeatBatch, Request, StoreResponse};
 pub use owner::streams::{Outbox, StoreMessage};
 pub use recovery::dr_auto_sync::DrStatus;
 pub use recovery::dr_state_file::keep_dr_state_file;

@@ -1,5 +1,5 @@
-//! Converts the records of stores and Regions to the planner's types. `metapb::Store` and `metapb::Region` are also the
-//! stored format, which is why this crate uses these wire types directly.
+//! Converts the records of stores and Regions to the planner's types. `metapb::Store` and `metapb::Region`
+//! are also the stored format, which is why this crate uses these wire types directly.
 
 use proto::metapb;
 use scheduler::{

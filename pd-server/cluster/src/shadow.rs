@@ -1,5 +1,6 @@
-//! Keeps a shadow's copy of the cluster up to date. Records go into its own replicated state, and the heartbeats of stores and
-//! Regions go to its planner, so everything that reads the cluster works as on a real leader.
+//! Keeps a shadow's copy of the cluster up to date. Records go into its own replicated state, and the
+//! heartbeats of stores and Regions go to its planner, so everything that reads the cluster works as on a
+//! real leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use tokio::time::sleep;
 
 use crate::{Cluster, LeaderSession, LeaderSessions, Request};
 
-/// Shortest pause between two reads of one part. Stores send a heartbeat every 10 s, and count as silent after 20 s.
+/// Shortest pause between two reads of one part. Stores send a heartbeat every 10 s, and count as silent
+/// after 20 s.
 const READ_PAUSE: Duration = Duration::from_secs(3);
 /// Longest such pause, so that one stalled response does not stop the reads for long.
 const READ_PAUSE_MAX: Duration = Duration::from_secs(300);
@@ -118,7 +120,8 @@ fn report_regions(planner: &mut Planner, now: Time, page: &[RegionReport]) {
         let store = report.leader.store;
         let judge = || planner.store_summary(now, store).is_some_and(|summary| summary.health.is_silent());
         if !*is_silent.entry(store).or_insert_with(judge) {
-            // The planner rejects a Region without a leader, or on a store that only the next records will have.
+            // The planner rejects a Region without a leader, or on a store that only the next records will
+            // have.
             let _ = planner.handle_region_heartbeat(now, report);
         }
     }

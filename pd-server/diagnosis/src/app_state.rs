@@ -1,5 +1,5 @@
-//! The parts of a member that hold its data. Only the code that builds routes and services sees all of them, while a
-//! handler names just the parts that it uses.
+//! The parts of a member that hold its data. Only the code that builds routes and services sees all of them,
+//! while a handler names just the parts that it uses.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -46,8 +46,8 @@ pub struct Owners {
 }
 
 impl AppState {
-    /// Starts the background tasks of a member that serves clients, including those that follow its leadership. They run
-    /// until `stop` is cancelled.
+    /// Starts the background tasks of a member that serves clients, including those that follow its
+    /// leadership. They run until `stop` is cancelled.
     pub fn start(pd: Arc<Pd>, stop: &CancellationToken) -> Self {
         let metrics = Arc::new(Metrics::default());
         let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::clone(&metrics), stop.clone());

@@ -1,5 +1,5 @@
-//! The names of TiDB's tables. PD asks the status port of a TiDB for those that somebody is looking at, and shows their numbers
-//! if none responds.
+//! The names of TiDB's tables. PD asks the status port of a TiDB for those that somebody is looking at, and
+//! shows their numbers if none responds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,8 @@ use tokio::time::timeout;
 const KEPT_MAX: usize = 10_000;
 /// Most tables that one response names.
 const ASKED_MAX: usize = 256;
-/// A name is requested again after this time, because tables can be renamed, and a missing one after a tenth of it.
+/// A name is requested again after this time, because tables can be renamed, and a missing one after a tenth
+/// of it.
 const FRESH: Duration = Duration::from_secs(300);
 /// Longest wait of a caller. Names that arrive later are there for the next one.
 const WAIT_MAX: Duration = Duration::from_millis(300);
@@ -126,7 +127,8 @@ impl Identifier {
 }
 
 impl Names {
-    /// Passes `write` the style for texts of this server: with these names, and redacted if that is configured.
+    /// Passes `write` the style for texts of this server: with these names, and redacted if that is
+    /// configured.
     pub fn text<T>(&self, write: impl FnOnce(Style<'_>) -> T) -> T {
         write(Style {
             name: &|table| Some(self.0.get(&table)?.table.clone()),

@@ -51,7 +51,8 @@ impl Contents {
         }
     }
 
-    /// Collects the operations that a transaction executes. All conditions see the state before it, even nested ones.
+    /// Collects the operations that a transaction executes. All conditions see the state before it, even
+    /// nested ones.
     fn choose(&self, txn: TxnRequest, chosen: &mut Vec<Request>) {
         let holds = txn.compare.iter().all(|compare| self.holds(compare));
         for request in (if holds { txn.success } else { txn.failure }).into_iter().filter_map(|op| op.request)

@@ -5,7 +5,8 @@
 //! member/snap/*.snap  the members as of a Raft snapshot
 //! member/wal/*.wal    the Raft log
 //! ```
-//! This crate [`read`]s such a directory, [`write`]s one, and [`seal`]s one against etcd. It does not know what the keys mean.
+//! This crate [`read`]s such a directory, [`write`]s one, and [`seal`]s one against etcd. It does not know
+//! what the keys mean.
 
 mod apply;
 mod bolt;

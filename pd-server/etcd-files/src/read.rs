@@ -18,8 +18,9 @@ const REVISION_BYTES: usize = 17;
 
 /// Reads the `wanted` keys and all leases, and the position of the log if there is one. Changes nothing.
 ///
-/// The database of a killed member lacks its last writes, so the rest of the log is applied to it. That includes entries which
-/// were never committed. Their clients got no response, and the member would commit them if it were elected.
+/// The database of a killed member lacks its last writes, so the rest of the log is applied to it. That
+/// includes entries which were never committed. Their clients got no response, and the member would commit
+/// them if it were elected.
 ///
 /// # Errors
 /// etcd still runs on the directory, or its files are damaged.

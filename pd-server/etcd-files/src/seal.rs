@@ -1,7 +1,7 @@
 //! Keeps etcd from starting on a directory, without changing its files.
 //!
-//! The seal is a directory that etcd takes for the last file of its log. etcd fails to read it before it votes or serves, and
-//! exits with an error that shows the name. So the name tells the operator what to do.
+//! The seal is a directory that etcd takes for the last file of its log. etcd fails to read it before it
+//! votes or serves, and exits with an error that shows the name. So the name tells the operator what to do.
 
 use std::fs;
 use std::io;
@@ -17,7 +17,7 @@ const END: &str = ".wal";
 pub fn seal(data_dir: &Path, note: &str) -> io::Result<()> {
     match seal_of(data_dir) {
         Some(_) => Ok(()),
-        None => disk::create_folder(&data_dir.join(WAL).join(format!("{START}{note}{END}"))),
+        None => disk::create_directory(&data_dir.join(WAL).join(format!("{START}{note}{END}"))),
     }
 }
 
@@ -33,5 +33,5 @@ pub fn seal_of(data_dir: &Path) -> Option<String> {
 pub fn unseal(data_dir: &Path) -> io::Result<()> {
     let Some(note) = seal_of(data_dir) else { return Ok(()) };
     fs::remove_dir(data_dir.join(WAL).join(format!("{START}{note}{END}")))?;
-    disk::sync_folder(&data_dir.join(WAL))
+    disk::sync_directory(&data_dir.join(WAL))
 }

@@ -1,4 +1,5 @@
-//! etcd's Raft log: files of records, each with its length and with a checksum that continues over all of them.
+//! etcd's Raft log: files of records, each with its length and with a checksum that continues over all of
+//! them.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Read};
@@ -86,7 +87,8 @@ pub(crate) struct Tail {
 /// Reads the entries after `applied`. `None` if there is no log.
 pub(crate) fn read(directory: &Path, applied: u64) -> io::Result<Option<Tail>> {
     let files = files(directory)?;
-    // One more file than the entries need, because a new file may have none, and the last entry must be known.
+    // One more file than the entries need, because a new file may have none, and the last entry must be
+    // known.
     let first = files.iter().rposition(|(_, index, _)| *index <= applied).unwrap_or(0).saturating_sub(1);
     let (mut tail, mut checksum) = (Tail::default(), 0);
     for (position, (.., path)) in files.iter().enumerate().skip(first) {

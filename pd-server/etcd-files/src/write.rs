@@ -46,10 +46,11 @@ struct Position {
     term: u64,
 }
 
-/// Replaces the files of a member. Its history starts at the revision of `contents`, and its users and roles stay.
+/// Replaces the files of a member. Its history starts at the revision of `contents`, and its users and roles
+/// stay.
 ///
-/// The log is removed first and written last, so a directory with a log is complete. An interrupted call can be repeated, but etcd
-/// must not start in between, which a [seal](crate::seal) ensures.
+/// The log is removed first and written last, so a directory with a log is complete. An interrupted call can
+/// be repeated, but etcd must not start in between, which a [seal](crate::seal) ensures.
 pub fn write(data_dir: &Path, log: &Log, members: &[Member], contents: &Contents) -> io::Result<()> {
     let (snap, wal) = (data_dir.join(SNAP), data_dir.join(WAL));
     let mut buckets = buckets(log, members, contents);
@@ -63,9 +64,9 @@ pub fn write(data_dir: &Path, log: &Log, members: &[Member], contents: &Contents
             })?;
         }
     }
-    disk::create_folder(&snap).and_then(|()| disk::create_folder(&wal))?;
+    disk::create_directory(&snap).and_then(|()| disk::create_directory(&wal))?;
     wal::files(&wal)?.into_iter().try_for_each(|(.., file)| fs::remove_file(file))?;
-    disk::sync_folder(&wal)?;
+    disk::sync_directory(&wal)?;
     for entry in fs::read_dir(&snap)? {
         let path = entry?.path();
         if path.is_file() && path != data_dir.join(DATABASE) {

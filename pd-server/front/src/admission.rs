@@ -40,8 +40,8 @@ fn over_limit(error: impl Error) -> Rejection {
 }
 
 impl Front {
-    /// Checks the caller and the limits. The second result is the request's permit from `service-middleware`, which
-    /// counts only until the handler returns.
+    /// Checks the caller and the limits. The second result is the request's permit from `service-middleware`,
+    /// which counts only until the handler returns.
     pub(crate) async fn admit(
         &self,
         endpoint: &dyn Endpoint,
@@ -98,7 +98,8 @@ impl Gate {
         if *audit == Audit::Never || *audit != Audit::EvenIfOff && !self.audit.is_on() {
             return;
         }
-        // A call keeps its name even if it came through etcd's JSON gateway. Only a route's name has a method.
+        // A call keeps its name even if it came through etcd's JSON gateway. Only a route's name has a
+        // method.
         let is_call = endpoint.name().is_some_and(|name| !name.contains(' '));
         let request = AuditedRequest {
             author: Author::new(&head.headers, connection.remote, AuditRecord::default()),

@@ -20,10 +20,11 @@ use crate::send_timeouts::SendTimeout;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
-/// What a response holds until its client has read it. A handler puts it into the response's extensions. Cheap to clone.
+/// What a response holds until its client has read it. A handler puts it into the response's extensions.
+/// Cheap to clone.
 ///
-/// The guards travel with the bytes and not with the body, because a connection takes bytes out of the body and keeps
-/// them even if the client reads nothing.
+/// The guards travel with the bytes and not with the body, because a connection takes bytes out of the body
+/// and keeps them even if the client reads nothing.
 #[derive(Clone, Default)]
 pub struct ResponseGuards(Arc<Guards>);
 
@@ -60,8 +61,8 @@ pub struct ResponseBody {
     context: Option<RequestContext>,
     guards: Option<ResponseGuards>,
     has_sent_data: bool,
-    /// With guards, trailers wait until all bytes are sent, because they end the task of a gRPC call, which could then
-    /// no longer be cancelled.
+    /// With guards, trailers wait until all bytes are sent, because they end the task of a gRPC call, which
+    /// could then no longer be cancelled.
     trailers: Option<Frame<Bytes>>,
     _send_timeout: Option<SendTimeout>,
 }
@@ -71,8 +72,8 @@ pub struct ResponseBody {
 struct Guarded;
 
 impl RequestContext {
-    /// Applies the guards and the check of permissions to a response that is translated before it is sent, because both
-    /// refer to its original parts. The translation must keep the response's extensions.
+    /// Applies the guards and the check of permissions to a response that is translated before it is sent,
+    /// because both refer to its original parts. The translation must keep the response's extensions.
     pub fn guard(self, response: Response<Body>) -> Response<Body> {
         let mut response = ResponseBody::wrap(response, None, Some(self)).map(Body::new);
         response.extensions_mut().insert(Guarded);
@@ -130,9 +131,9 @@ impl HttpBody for ResponseBody {
             if let Some(log) = &mut self.log {
                 log.inspect(frame);
             }
-            // A stream fails once its caller's permissions have changed, so that the client asks again and is checked
-            // again. The first part always passes, because it may confirm a completed change, and so do trailers,
-            // because they may carry a more specific error.
+            // A stream fails once its caller's permissions have changed, so that the client asks again and is
+            // checked again. The first part always passes, because it may confirm a completed change, and so
+            // do trailers, because they may carry a more specific error.
             if frame.is_data()
                 && std::mem::replace(&mut self.has_sent_data, true)
                 && self.context.as_ref().and_then(RequestContext::caller).is_some_and(Caller::is_outdated)

@@ -74,8 +74,8 @@ impl RequestContext {
         self.limits().throttle(requests).await
     }
 
-    /// Resets the stream of a gRPC call and drops its response if the client stops reading it. `None` over HTTP/1, where
-    /// the whole connection is closed in that case.
+    /// Resets the stream of a gRPC call and drops its response if the client stops reading it. `None` over
+    /// HTTP/1, where the whole connection is closed in that case.
     pub(crate) fn send_timeout(&self, guards: &ResponseGuards) -> Option<SendTimeout> {
         let Connection { send_timeouts, runtime, .. } = self.connection();
         self.0.task.as_ref().map(|task| send_timeouts.start(runtime, guards, task))
@@ -96,8 +96,8 @@ impl RequestContext {
         }
     }
 
-    /// Writes the line of the audit log. Call it only if the handler ran on this member, because the leader logs a
-    /// forwarded request itself.
+    /// Writes the line of the audit log. Call it only if the handler ran on this member, because the leader
+    /// logs a forwarded request itself.
     pub fn end_audit(&self, succeeded: bool) {
         self.0.audit.end(succeeded && matches!(self.0.policy.audit, Audit::Always | Audit::EvenIfOff));
     }

@@ -1,8 +1,8 @@
 //! The client port, which serves gRPC (HTTP/2 with prior knowledge) and HTTP/1 on one socket.
 //!
-//! Every request takes the same way ([`Front::respond`]): its [`Api`] finds the [`Endpoint`], the request is admitted
-//! according to the endpoint's [`Policy`], and the handler runs with the resulting [`RequestContext`]. This crate knows
-//! no paths and no handlers.
+//! Every request takes the same way ([`Front::respond`]): its [`Api`] finds the [`Endpoint`], the request is
+//! admitted according to the endpoint's [`Policy`], and the handler runs with the resulting
+//! [`RequestContext`]. This crate knows no paths and no handlers.
 
 mod admission;
 mod body;
@@ -32,8 +32,8 @@ use self::tasks::CallSpawner;
 
 /// The gRPC services or the HTTP routes.
 pub trait Api: Send + Sync {
-    /// Finds the endpoint of a request, and may rewrite the request for it. An unknown path has an endpoint too, so
-    /// that only admitted callers learn which paths exist. An error is sent without admission.
+    /// Finds the endpoint of a request, and may rewrite the request for it. An unknown path has an endpoint
+    /// too, so that only admitted callers learn which paths exist. An error is sent without admission.
     fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>>;
 }
 
@@ -41,8 +41,8 @@ pub trait Api: Send + Sync {
 pub trait Endpoint: Send + Sync {
     fn policy(&self) -> Policy;
 
-    /// The name under which `service-middleware` limits it, such as `GetRegion` or `GET /pd/api/v1/store/{id}`.
-    /// `None` for an unknown path.
+    /// The name under which `service-middleware` limits it, such as `GetRegion` or
+    /// `GET /pd/api/v1/store/{id}`. `None` for an unknown path.
     fn name(&self) -> Option<&str>;
 
     /// Responds to a request that was not admitted.
@@ -93,7 +93,8 @@ impl Front {
                 }
             };
             let mut handler = endpoint.call(request, context.clone());
-            // A gRPC call already has a task on the right runtime, whereas HTTP/1 runs in the task of its connection.
+            // A gRPC call already has a task on the right runtime, whereas HTTP/1 runs in the task of its
+            // connection.
             if let Some(runtime) = low_priority.filter(|_| !is_http2) {
                 handler = tasks::run_on(runtime, handler);
             }

@@ -26,7 +26,8 @@ use tracing::{debug, info, warn};
 use crate::tasks::CallSpawner;
 use crate::{Connection, Front};
 
-/// Interval between pings to a silent client, whose connection is closed unless it responds within [`PING_TIMEOUT`].
+/// Interval between pings to a silent client, whose connection is closed unless it responds within
+/// [`PING_TIMEOUT`].
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// Longer than any pause after which a client still expects its streams to exist.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
@@ -41,8 +42,8 @@ struct Port {
 }
 
 impl Front {
-    /// Serves clients until `stop` is cancelled, and then gives their calls a moment to finish. The future is boxed so
-    /// that the program's crate does not compile it again.
+    /// Serves clients until `stop` is cancelled, and then gives their calls a moment to finish. The future is
+    /// boxed so that the program's crate does not compile it again.
     pub fn serve(
         self,
         listeners: Vec<Arc<TcpListener>>,
@@ -141,7 +142,8 @@ fn protocols(spawner: CallSpawner) -> auto::Builder<CallSpawner> {
         .initial_connection_window_size(pd_limits::CONNECTION_WINDOW_BYTES)
         .max_send_buf_size(pd_limits::SENT_AHEAD_BYTES)
         .max_concurrent_streams(pd_limits::CALLS_MAX)
-        // By default, 21 calls that are cancelled during a short pause of this process end their whole connection.
+        // By default, 21 calls that are cancelled during a short pause of this process end their whole
+        // connection.
         .max_pending_accept_reset_streams(pd_limits::CALLS_MAX as usize)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);

@@ -6,8 +6,8 @@ use pd_records::access::Need;
 pub struct Policy {
     /// What a caller needs if the configuration gives roles.
     pub need: Need,
-    /// What a caller needs if users are enabled but the configuration gives no roles. Most requests then stay open,
-    /// because stores and members have no password.
+    /// What a caller needs if users are enabled but the configuration gives no roles. Most requests then stay
+    /// open, because stores and members have no password.
     pub need_without_roles: Need,
     pub responder: Responder,
     pub audit: Audit,
@@ -34,8 +34,8 @@ pub enum Audit {
     Never,
     /// If it changed the replicated state.
     Changes,
-    /// Like `Changes`, for keys and safe points that programs write all the time. These lines have their own files, so
-    /// that they do not push the changes of people out of the log.
+    /// Like `Changes`, for keys and safe points that programs write all the time. These lines have their own
+    /// files, so that they do not push the changes of people out of the log.
     KeyChanges,
     /// Also if it succeeded without a change of that state, because it has other effects.
     Always,
@@ -49,8 +49,8 @@ pub enum Cost {
     /// Exempt from the limits of readers, so that their timestamps do not wait for their lookups and lists.
     Timestamp,
     Normal,
-    /// A long list or a snapshot, whose handler and response body run at low priority. It must only read, because
-    /// the tasks that it spawns stay on that runtime.
+    /// A long list or a snapshot, whose handler and response body run at low priority. It must only read,
+    /// because the tasks that it spawns stay on that runtime.
     Bulk,
 }
 
@@ -64,8 +64,8 @@ impl Policy {
         Self { need_without_roles: self.need, ..self }
     }
 
-    /// For MetaStorage, which reaches the same keys as etcd's API. Stores use it, and without roles they cannot
-    /// identify themselves.
+    /// For MetaStorage, which reaches the same keys as etcd's API. Stores use it, and without roles they
+    /// cannot identify themselves.
     pub const fn of_meta_storage(self) -> Self {
         Self { need_without_roles: Need::OpenKeys, ..self }
     }

@@ -1,5 +1,5 @@
-//! Logs the requests that this member rejects, for example because they exceed a limit. Stores and tools often drop the reason
-//! or retry silently, so this log can be the only place where an operator finds it.
+//! Logs the requests that this member rejects, for example because they exceed a limit. Stores and tools
+//! often drop the reason or retry silently, so this log can be the only place where an operator finds it.
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -10,9 +10,11 @@ use hyper::body::Frame;
 use pd_limits::cut;
 use tracing::warn;
 
-/// HTTP statuses that are logged. Denied access has a message of its own, and 404 is a normal result of a lookup.
+/// HTTP statuses that are logged. Denied access has a message of its own, and 404 is a normal result of a
+/// lookup.
 const STATUSES: [u16; 7] = [400, 408, 409, 413, 429, 500, 503];
-/// The same for gRPC: `UNKNOWN`, `INVALID_ARGUMENT`, `DEADLINE_EXCEEDED`, `RESOURCE_EXHAUSTED` and `OUT_OF_RANGE`.
+/// The same for gRPC: `UNKNOWN`, `INVALID_ARGUMENT`, `DEADLINE_EXCEEDED`, `RESOURCE_EXHAUSTED` and
+/// `OUT_OF_RANGE`.
 const CODES: [&str; 5] = ["2", "3", "4", "8", "11"];
 /// A stream ends with one of these messages when its client closes it or dies, which is no rejection.
 const STREAM_ENDS: [&str; 2] = ["EOF", "h2 protocol error"];

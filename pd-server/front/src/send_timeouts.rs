@@ -1,5 +1,5 @@
-//! Cancels the gRPC calls whose client does not read their response. One task watches all calls of a connection, because
-//! a task and a timer for each response would wake other threads three times.
+//! Cancels the gRPC calls whose client does not read their response. One task watches all calls of a
+//! connection, because a task and a timer for each response would wake other threads three times.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -52,7 +52,8 @@ impl SendTimeouts {
     }
 }
 
-/// A wait that begins during a pause cannot be too long before that pause ends, so nothing has to wake this task.
+/// A wait that begins during a pause cannot be too long before that pause ends, so nothing has to wake this
+/// task.
 async fn cancel_stalled(responses: Arc<Mutex<Responses>>, within: Duration) {
     loop {
         let mut pause = within;

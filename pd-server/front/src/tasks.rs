@@ -1,5 +1,5 @@
-//! The tasks that run requests. A connection always stays on the runtime of normal priority, and only its bulk requests
-//! leave it, so a client's timestamps keep their priority whatever else that client asks for.
+//! The tasks that run requests. A connection always stays on the runtime of normal priority, and only its
+//! bulk requests leave it, so a client's timestamps keep their priority whatever else that client asks for.
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
@@ -18,12 +18,12 @@ use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Parts of a streamed HTTP response that may be ready before the connection asks for them. With two, the next part is
-/// produced while the last one is written.
+/// Parts of a streamed HTTP response that may be ready before the connection asks for them. With two, the
+/// next part is produced while the last one is written.
 const PARTS_AHEAD: usize = 2;
 
-/// Spawns the gRPC calls of one connection. hyper first asks the service for a call's future and immediately passes it
-/// to the executor, so the service leaves here what the executor needs to know about it.
+/// Spawns the gRPC calls of one connection. hyper first asks the service for a call's future and immediately
+/// passes it to the executor, so the service leaves here what the executor needs to know about it.
 #[derive(Clone, Default)]
 pub struct CallSpawner(Arc<Mutex<Option<NextCall>>>);
 
@@ -32,7 +32,8 @@ struct NextCall {
     runtime: Option<Handle>,
 }
 
-/// The task of a gRPC call. It is not polled while its client reads nothing, so it has to be ended from outside.
+/// The task of a gRPC call. It is not polled while its client reads nothing, so it has to be ended from
+/// outside.
 #[derive(Clone, Default)]
 pub struct CallTask(Arc<OnceLock<AbortHandle>>);
 

@@ -1,5 +1,5 @@
-//! `grpc.health.v1.Health`. A member is healthy as long as it responds, because clients treat anything else as a broken
-//! network.
+//! `grpc.health.v1.Health`. A member is healthy as long as it responds, because clients treat anything else
+//! as a broken network.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,5 @@
-//! `keyspacepb.Keyspace`. Only the leader serves these calls, and as in tikv/pd, followers never forward them.
+//! `keyspacepb.Keyspace`. Only the leader serves these calls, and as in tikv/pd, followers never forward
+//! them.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -59,7 +60,8 @@ async fn watch(
     }))
 }
 
-/// Decoded keyspaces take many times the memory of encoded ones, and all watchers return together after a failover.
+/// Decoded keyspaces take many times the memory of encoded ones, and all watchers return together after a
+/// failover.
 async fn all_encoded(
     call: &Call,
     session: &LeaderSession,

@@ -1,9 +1,9 @@
-//! The gRPC services on the client port. A handler decodes its request, calls the owner of the data, and encodes the
-//! response.
+//! The gRPC services on the client port. A handler decodes its request, calls the owner of the data, and
+//! encodes the response.
 //!
-//! Each file of handlers begins with a function `register`, which gives every call its policy. A call that is not
-//! registered is not served, so none can lack a policy. `policies.tsv` lists them all, and `dispatch` takes a request to
-//! its handler.
+//! Each file of handlers begins with a function `register`, which gives every call its policy. A call that is
+//! not registered is not served, so none can lack a policy. `policies.tsv` lists them all, and `dispatch`
+//! takes a request to its handler.
 
 mod diagnostics;
 mod dispatch;

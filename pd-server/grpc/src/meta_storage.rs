@@ -1,6 +1,6 @@
-//! `MetaStorage`, through which stores and clients read, write and watch replicated keys. The cluster ID is not checked.
-//! PD's own records can be read and watched here but not written, because a wrong byte in them could stop
-//! timestamps or make IDs repeat.
+//! `MetaStorage`, through which stores and clients read, write and watch replicated keys. The cluster ID is
+//! not checked. PD's own records can be read and watched here but not written, because a wrong byte in them
+//! could stop timestamps or make IDs repeat.
 
 use std::sync::Arc;
 

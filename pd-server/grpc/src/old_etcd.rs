@@ -1,5 +1,5 @@
-//! Serves the keys of other programs from the etcd of a tikv/pd, while that still owns them during a switch. This is for the calls of
-//! PD that reach those keys. etcd's own calls are forwarded unchanged.
+//! Serves the keys of other programs from the etcd of a tikv/pd, while that still owns them during a switch.
+//! This is for the calls of PD that reach those keys. etcd's own calls are forwarded unchanged.
 
 use std::sync::Arc;
 
@@ -63,7 +63,8 @@ impl<'a> OldEtcd<'a> {
         })
     }
 
-    /// Executes puts and deletions at one revision. Returns that, and the previous values that they have asked for.
+    /// Executes puts and deletions at one revision. Returns that, and the previous values that they have
+    /// asked for.
     pub async fn write(&self, ops: Vec<Op>) -> Result<(Revision, Vec<pd_kv::state::KeyValue>), Status> {
         let request = |op| match op {
             Op::Put { key, value, lease, prev_kv } => Some(Request::RequestPut(PutRequest {

@@ -1,8 +1,8 @@
-//! Reads of keys for clients. A response is always complete, however many keys it has, because stores and Go clients
-//! would assume that missing keys do not exist.
+//! Reads of keys for clients. A response is always complete, however many keys it has, because stores and Go
+//! clients would assume that missing keys do not exist.
 //!
-//! A response that fits into one page is read and sent as a whole. A longer one is measured first, and then encoded in
-//! parts while its client reads it.
+//! A response that fits into one page is read and sent as a whole. A longer one is measured first, and then
+//! encoded in parts while its client reads it.
 
 use std::ops::ControlFlow;
 
@@ -133,8 +133,8 @@ pub async fn read<A: CarriesKeys>(call: &Call, wanted: RangeQuery) -> Result<Fou
         read.kvs.iter_mut().for_each(|kv| strip(kv, wanted.keys_only));
         FoundKeys::Read { kvs: read.kvs, memory }
     } else {
-        // Starts again from the beginning and encodes in parts, so that it does not wait for memory that large
-        // responses use.
+        // Starts again from the beginning and encodes in parts, so that it does not wait for memory that
+        // large responses use.
         drop((read.kvs, memory));
         FoundKeys::ToRead(measure_rest::<A>(call, wanted.clone(), revision.unwrap_or(read.revision)).await?)
     };
@@ -142,8 +142,8 @@ pub async fn read<A: CarriesKeys>(call: &Call, wanted: RangeQuery) -> Result<Fou
     Ok(FoundRange { revision: read.revision, count: read.count, more, keys })
 }
 
-/// Reads all keys of a range for which `is_wanted` holds. `choose` sorts them, removes those above the limit, and
-/// returns whether it removed any.
+/// Reads all keys of a range for which `is_wanted` holds. `choose` sorts them, removes those above the limit,
+/// and returns whether it removed any.
 pub async fn choose(
     call: &Call,
     range: KeyRange,
@@ -188,8 +188,8 @@ pub async fn choose(
     Ok(FoundRange { revision: newest, count, more, keys: FoundKeys::Read { kvs, memory } })
 }
 
-/// Reads single keys and returns them in the order of `keys`. Together they can have at most [`RESPONSE_BYTES_MAX`]
-/// bytes.
+/// Reads single keys and returns them in the order of `keys`. Together they can have at most
+/// [`RESPONSE_BYTES_MAX`] bytes.
 pub async fn get_all(call: &Call, keys: Vec<Bytes>) -> Result<(Vec<Option<KeyValue>>, Memory), ReadError> {
     let at = call.pd().kv.revision();
     let ranges: Vec<KeyRange> = keys.into_iter().map(KeyRange::single).collect();
@@ -210,8 +210,8 @@ pub async fn get_all(call: &Call, keys: Vec<Bytes>) -> Result<(Vec<Option<KeyVal
     Ok((long_read(call, get).await?, memory.shrink_to(bytes)))
 }
 
-/// Reserves memory for all keys and values of several ranges, which together can have at most [`SORTED_BYTES_MAX`]
-/// bytes.
+/// Reserves memory for all keys and values of several ranges, which together can have at most
+/// [`SORTED_BYTES_MAX`] bytes.
 pub async fn reserve(call: &Call, ranges: Vec<(KeyRange, Option<Revision>)>) -> Result<Memory, ReadError> {
     let are_keys = ranges.iter().all(|(range, _)| range.is_single());
     let measure = move |kv: &Kv| {
@@ -265,8 +265,9 @@ async fn long_read<T: Send + 'static>(
     read_on(Handle::current(), &call.limits().long_reads, &call.pd().kv, read).await
 }
 
-/// Reads much of the state at low priority. That can take long, so without roles such reads share the permits of
-/// readers, which leaves one for others, such as the transactions of a lock. With roles, only readers wait for readers.
+/// Reads much of the state at low priority. That can take long, so without roles such reads share the permits
+/// of readers, which leaves one for others, such as the transactions of a lock. With roles, only readers wait
+/// for readers.
 pub async fn bulk_read<T: Send + 'static>(
     call: &Call,
     read: impl FnOnce(&Kv) -> Result<T, KvError> + Send + 'static,

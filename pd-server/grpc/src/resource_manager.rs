@@ -1,4 +1,5 @@
-//! `ResourceManager`: clients read and change resource groups, and ask for tokens. The cluster ID is not checked.
+//! `ResourceManager`: clients read and change resource groups, and ask for tokens. The cluster ID is not
+//! checked.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use crate::dispatch::words::{Changes, NamedLeader, Never, Normal, Operate, Read}
 
 /// Maximum number of groups in one request for tokens. A client asks for the groups that its users work in.
 const REQUESTS_MAX: usize = 10_000;
-/// Maximum number of kinds of tokens that are requested for one group. There is only one kind, the request unit.
+/// Maximum number of kinds of tokens that are requested for one group. There is only one kind, the request
+/// unit.
 const KINDS_MAX: usize = 16;
 /// The response to a change.
 const DONE: &str = "Success!";
@@ -114,8 +116,8 @@ fn put_response() -> Response<wire::PutResourceGroupResponse> {
     Response::new(wire::PutResourceGroupResponse { error: None, body: DONE.to_owned() })
 }
 
-/// Grants tokens for each group of a request, and counts what the client has spent. Unknown groups are left out of the
-/// response.
+/// Grants tokens for each group of a request, and counts what the client has spent. Unknown groups are left
+/// out of the response.
 async fn grant(
     session: Arc<LeaderSession>,
     request: wire::TokenBucketsRequest,

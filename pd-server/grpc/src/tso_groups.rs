@@ -1,4 +1,5 @@
-//! `tsopb.TSO`: timestamps for clients that expect a separate service for them, with one group for all keyspaces.
+//! `tsopb.TSO`: timestamps for clients that expect a separate service for them, with one group for all
+//! keyspaces.
 
 use std::sync::Arc;
 

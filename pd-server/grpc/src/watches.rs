@@ -23,8 +23,8 @@ pub trait WatchMessage: Sized + Send + 'static {
     /// The message for the events of one or more revisions. `None` if the service does not report them.
     fn events(session: &LeaderSession, batch: WatchBatch) -> Option<Self>;
 
-    /// The message for a watch whose history was compacted. The watch ends after it, and the client reads all keys
-    /// again.
+    /// The message for a watch whose history was compacted. The watch ends after it, and the client reads all
+    /// keys again.
     fn compacted(session: &LeaderSession, error: &KvError, start: Revision) -> Self;
 }
 
@@ -58,8 +58,8 @@ pub struct WatchPermit {
     _of_address: OwnedSemaphorePermit,
 }
 
-/// Checks that the sender of `call` may read a range, and takes a permit for a watch, which it holds as long as it is
-/// open. One with long keys takes a permit for each KiB, because the keys stay in memory.
+/// Checks that the sender of `call` may read a range, and takes a permit for a watch, which it holds as long
+/// as it is open. One with long keys takes a permit for each KiB, because the keys stay in memory.
 ///
 /// # Errors
 /// `PERMISSION_DENIED`, or `RESOURCE_EXHAUSTED` if too many watches are open.
@@ -103,8 +103,8 @@ struct WatchReader {
 }
 
 impl WatchReader {
-    /// Returns the next batch with its memory. A watch that gets no memory ends, and its error says at which revision to
-    /// continue. A watch without events needs no memory.
+    /// Returns the next batch with its memory. A watch that gets no memory ends, and its error says at which
+    /// revision to continue. A watch without events needs no memory.
     async fn next(&mut self) -> Result<Result<ReadEvents, KvError>, Status> {
         loop {
             let next_revision_bytes = match self.watch.ready().await {
@@ -129,11 +129,13 @@ impl EventReader {
         &self.call
     }
 
-    /// Reads the next events of a watch that is ready. `next_revision_bytes` is the size of the next revision.
+    /// Reads the next events of a watch that is ready. `next_revision_bytes` is the size of the next
+    /// revision.
     ///
     /// # Errors
-    /// `RESOURCE_EXHAUSTED` if there is no memory in time, because clients do not read their responses. `UNAVAILABLE` if the
-    /// permissions of the client have changed. Clients then open the watch again, and are checked again.
+    /// `RESOURCE_EXHAUSTED` if there is no memory in time, because clients do not read their responses.
+    /// `UNAVAILABLE` if the permissions of the client have changed. Clients then open the watch again, and
+    /// are checked again.
     pub async fn read(
         &self,
         watch: &mut Watch,
@@ -152,7 +154,8 @@ impl EventReader {
         Ok(batch.map(|batch| batch.map(with_memory)))
     }
 
-    /// Keeps the memory of events until the client has read the next message. Call it only if that message has them.
+    /// Keeps the memory of events until the client has read the next message. Call it only if that message
+    /// has them.
     pub fn keep(&self, memory: Memory) {
         self.memory.keep(memory);
     }

@@ -29,7 +29,8 @@ fn http_query(data: &[u8]) {
     }
 }
 
-/// JSON bodies. The decoder must agree with `serde_json` on all that it accepts, and may also accept invalid Unicode.
+/// JSON bodies. The decoder must agree with `serde_json` on all that it accepts, and may also accept invalid
+/// Unicode.
 fn json_body(data: &[u8]) {
     let read = json_body::parse::<Value>(data);
     match serde_json::from_slice::<Value>(data) {

@@ -1,6 +1,6 @@
-//! The HTTP API. Each resource is a module whose function `routes` names its handlers and their policies. Any member
-//! responds, because requests that need the leader are forwarded before a handler sees them, so a handler only decodes,
-//! calls the owner of the data, and encodes.
+//! The HTTP API. Each resource is a module whose function `routes` names its handlers and their policies. Any
+//! member responds, because requests that need the leader are forwarded before a handler sees them, so a
+//! handler only decodes, calls the owner of the data, and encodes.
 
 #![expect(clippy::result_large_err, reason = "the error of a handler is its response, see `HttpResult`")]
 
@@ -32,8 +32,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::routing::{CountsByRoute, HttpApi, Route, RouteTable};
 
-/// Starts the HTTP API and the web page, which runs until `stop` is cancelled. Requests to etcd's JSON gateway continue
-/// in `grpc`.
+/// Starts the HTTP API and the web page, which runs until `stop` is cancelled. Requests to etcd's JSON
+/// gateway continue in `grpc`.
 pub fn api(app: &AppState, grpc: Arc<dyn Api>, stop: &CancellationToken) -> io::Result<Arc<dyn Api>> {
     metrics::register(&app.metrics, Arc::clone(&app.pd));
     let dashboard = dashboard_source::start(app, stop)?;

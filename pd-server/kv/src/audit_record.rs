@@ -41,8 +41,8 @@ impl Changes {
     }
 }
 
-/// A write can outlive its client's connection, in which case nobody calls [`AuditRecord::end`]. Its changes are logged when
-/// the last clone of the record is dropped.
+/// A write can outlive its client's connection, in which case nobody calls [`AuditRecord::end`]. Its changes
+/// are logged when the last clone of the record is dropped.
 impl Drop for Collected {
     fn drop(&mut self) {
         let changes = self.changes.get_mut().take();

@@ -10,9 +10,9 @@
 //! DR_STATE     the state of two data centres, for people
 //! member/wal/  a seal that keeps tikv/pd out; start scripts of deployment tools look for the directory
 //! ```
-//! The member's Raft ID is chosen at random when the directory is created, together with the directory's incarnation. No
-//! other directory ever gets the same ID. A member that lost its directory therefore comes back with a new ID, and cannot
-//! cast a second vote in place of its old one (rule 3).
+//! The member's Raft ID is chosen at random when the directory is created, together with the directory's
+//! incarnation. No other directory ever gets the same ID. A member that lost its directory therefore comes
+//! back with a new ID, and cannot cast a second vote in place of its old one (rule 3).
 
 mod conversion;
 
@@ -44,7 +44,8 @@ const STATE: &str = "state";
 /// The format of the data directory. In format 1, the replicated state was a sled database.
 const FORMAT: u32 = 2;
 
-/// A member's Raft ID. It is chosen at random when the data directory is created, is never 0, and is never used again.
+/// A member's Raft ID. It is chosen at random when the data directory is created, is never 0, and is never
+/// used again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MemberId(pub u64);
@@ -117,7 +118,8 @@ pub enum DataDirError {
 }
 
 impl DataDirError {
-    /// Whether another start with the same directory and command must fail in the same way, whatever the other members do.
+    /// Whether another start with the same directory and command must fail in the same way, whatever the
+    /// other members do.
     pub fn is_final(&self) -> bool {
         match self {
             Self::Unusable { .. }
@@ -170,8 +172,8 @@ fn is_false(flag: &bool) -> bool {
     !flag
 }
 
-/// The members when this one entered the group. All of them have agreed on this set, or the leader of a running group
-/// has sent it.
+/// The members when this one entered the group. All of them have agreed on this set, or the leader of a
+/// running group has sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Agreement {
@@ -181,8 +183,8 @@ pub struct Agreement {
     pub started: bool,
 }
 
-/// A member of an [`Agreement`]. The incarnation is empty if it is unknown, as for members that were there before this
-/// one joined.
+/// A member of an [`Agreement`]. The incarnation is empty if it is unknown, as for members that were there
+/// before this one joined.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AgreedMember {
@@ -217,7 +219,7 @@ impl DataDir {
     pub fn open_with(path: &Path, name: &str, encryption: &Encryption) -> Result<Self, DataDirError> {
         let unusable =
             |error: io::Error| DataDirError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
-        disk::create_folder(path).and_then(|()| disk::sync_existing_folder(path)).map_err(unusable)?;
+        disk::create_directory(path).and_then(|()| disk::sync_existing_directory(path)).map_err(unusable)?;
         let lock = lock(path)?;
         let record = match fs::read(path.join(RECORD)) {
             Ok(bytes) => parse(&path.join(RECORD), &bytes)?,
@@ -251,11 +253,12 @@ impl DataDir {
         }
         let mut record = record;
         if record.format < FORMAT {
-            // If there is not enough disk space for the conversion, the older version must still be able to use the
-            // directory.
+            // If there is not enough disk space for the conversion, the older version must still be able to
+            // use the directory.
             check_upgrade(&path.join(STATE))
                 .map_err(|error| DataDirError::Upgrade { path: path.to_path_buf(), error })?;
-            // The record comes before the state, so that an older version never opens a state that is partly converted.
+            // The record comes before the state, so that an older version never opens a state that is partly
+            // converted.
             record.format = FORMAT;
             write(path, &record).map_err(unusable)?;
         }
@@ -291,9 +294,9 @@ impl DataDir {
         self.keep(|record| record.entries_lost = true)
     }
 
-    /// Creates the directory by which start scripts of deployment tools recognize a member. They start such a member
-    /// without `--join` and `--initial-cluster`, so it must be in its group by then. The seal in that directory keeps tikv/pd
-    /// from starting an empty cluster here.
+    /// Creates the directory by which start scripts of deployment tools recognize a member. They start such a
+    /// member without `--join` and `--initial-cluster`, so it must be in its group by then. The seal in that
+    /// directory keeps tikv/pd from starting an empty cluster here.
     pub fn add_sign_of_a_member(&self) {
         if let Err(error) = etcd_files::seal(&self.path, SEAL_NOTE) {
             // The member itself does not need the directory, and its next start tries again.

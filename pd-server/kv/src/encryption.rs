@@ -1,5 +1,5 @@
-//! The keys for encryption at rest. Each data directory has a random secret of its own, from which `disk::Cipher` derives the data
-//! keys. The secret is stored with the data, encrypted with the master key.
+//! The keys for encryption at rest. Each data directory has a random secret of its own, from which
+//! `disk::Cipher` derives the data keys. The secret is stored with the data, encrypted with the master key.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,7 +16,8 @@ const PLACE: &[u8] = b"secrets";
 /// The settings of `[security.encryption]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Encryption {
-    /// `None` if the configuration names no method. An encrypted directory is then rejected instead of being decrypted.
+    /// `None` if the configuration names no method. An encrypted directory is then rejected instead of being
+    /// decrypted.
     pub is_wanted: Option<bool>,
     /// The file with the master key. Without one, the secret is stored in plain text, as tikv/pd does it.
     pub master_key: Option<PathBuf>,
@@ -86,8 +87,8 @@ impl Encryption {
         Ok(StoredSecrets { master_key: self.master_key.clone(), secrets })
     }
 
-    /// Tries the configured master key, and then the one in the recorded place. Settings that would weaken the protection only
-    /// because something is missing from them are rejected.
+    /// Tries the configured master key, and then the one in the recorded place. Settings that would weaken
+    /// the protection only because something is missing from them are rejected.
     pub(crate) fn unlock(&self, stored: &StoredSecrets) -> Result<Unlocked, KeyError> {
         match (self.is_wanted, &self.master_key, &stored.master_key) {
             (None, ..) => return Err(KeyError::NotConfigured),

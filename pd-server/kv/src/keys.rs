@@ -1,7 +1,8 @@
-//! The keys and encodings of PD's state. No other module knows them. [`ClusterKeys`] has those that `pd-ctl` needs, too.
+//! The keys and encodings of PD's state. No other module knows them. [`ClusterKeys`] has those that `pd-ctl`
+//! needs, too.
 //!
-//! The paths are those of tikv/pd, so that tools can read them. Depending on the key, a number is stored as 8 bytes
-//! big-endian, as lower-case hexadecimal text without padding, or as decimal text.
+//! The paths are those of tikv/pd, so that tools can read them. Depending on the key, a number is stored as 8
+//! bytes big-endian, as lower-case hexadecimal text without padding, or as decimal text.
 
 use std::ops::Range;
 
@@ -25,8 +26,9 @@ pub const SERVICE_LIMITS: &[u8] = b"resource_group/keyspace/service_limits/";
 /// Configuration of the clients' resource control: JSON.
 pub const RESOURCE_GROUP_CONTROLLER: &[u8] = b"resource_group/controller";
 
-/// Start of the names of staged writes, below the root of a cluster. It sorts after the records that are staged, so a restore
-/// from a snapshot file does not give these a later revision than the commit of their change.
+/// Start of the names of staged writes, below the root of a cluster. It sorts after the records that are
+/// staged, so a restore from a snapshot file does not give these a later revision than the commit of their
+/// change.
 pub(crate) const STAGED: &str = "staged/";
 
 const OLD_ETCD: &str = "switch/old_etcd";
@@ -35,8 +37,8 @@ const HANDED_BACK: &str = "switch/handed_back";
 /// The keys that are reserved for PD itself, in order. Each end is exclusive.
 const OWN: [Range<&[u8]>; 2] = [b"/pd/"..b"/pd0", b"resource_group/"..b"resource_group0"];
 
-/// The first key from `start` to `end` (exclusive) that is reserved for PD itself, whether it exists or not. Clients may
-/// not write such keys. Without `end`, the range goes to the last key.
+/// The first key from `start` to `end` (exclusive) that is reserved for PD itself, whether it exists or not.
+/// Clients may not write such keys. Without `end`, the range goes to the last key.
 pub fn own_in(start: &[u8], end: Option<&[u8]>) -> Option<Bytes> {
     OWN.iter().find_map(|own| {
         let first = start.max(own.start);
@@ -53,14 +55,15 @@ pub fn is_own(range: &crate::state::KeyRange) -> bool {
     OWN.iter().any(|own| range.start >= own.start && range.end.as_ref().is_some_and(|end| end <= own.end))
 }
 
-/// Root of the global configuration, which TiDB shares with stores and tools. Each setting has one key, with any bytes
-/// as value.
+/// Root of the global configuration, which TiDB shares with stores and tools. Each setting has one key, with
+/// any bytes as value.
 pub const GLOBAL_CONFIG: &str = "/global/config";
 
 /// Root of all data about resource groups.
 pub const RESOURCE_GROUPS: &str = "resource_group";
 
-/// The transaction safe point, as decimal text. Clients refuse to read older snapshots. TiDB also reads and writes it.
+/// The transaction safe point, as decimal text. Clients refuse to read older snapshots. TiDB also reads and
+/// writes it.
 pub const TXN_SAFE_POINT: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 
 /// The transaction safe point of a keyspace that collects its own garbage: decimal text.
@@ -68,8 +71,8 @@ pub fn keyspace_txn_safe_point(keyspace_id: u32) -> Bytes {
     Bytes::from(format!("/keyspaces/tidb/{keyspace_id}/tidb/store/gcworker/saved_safe_point"))
 }
 
-/// Prefix of the start timestamps of the oldest transactions, one key for each TiDB server: decimal text. TiDB servers
-/// up to v8.5 write them. The name of the server follows the prefix.
+/// Prefix of the start timestamps of the oldest transactions, one key for each TiDB server: decimal text.
+/// TiDB servers up to v8.5 write them. The name of the server follows the prefix.
 pub const MIN_START_TS: &[u8] = b"/tidb/server/minstartts/";
 
 /// The same prefix for the TiDB servers of a keyspace.
@@ -83,7 +86,8 @@ pub(crate) fn is_tidb_server_id(key: &[u8]) -> bool {
     directory.is_some_and(|directory| directory.ends_with(b"/tidb/server_id"))
 }
 
-/// The settings of a resource group: protobuf `ResourceGroup`. `None` stands for clients that use no keyspace.
+/// The settings of a resource group: protobuf `ResourceGroup`. `None` stands for clients that use no
+/// keyspace.
 pub fn resource_group_settings(keyspace_id: Option<u32>, name: &str) -> Bytes {
     resource_group("settings", keyspace_id, name)
 }
@@ -125,8 +129,8 @@ pub(crate) fn is_about_members(key: &[u8]) -> bool {
     path(key).is_some_and(|path| path.starts_with(b"member/") || path.starts_with(b"removed_member/"))
 }
 
-/// True for the replicated configuration, its record, limits of calls, and the users, in any cluster. Also true for the
-/// cluster ID, which is needed to find them.
+/// True for the replicated configuration, its record, limits of calls, and the users, in any cluster. Also
+/// true for the cluster ID, which is needed to find them.
 pub(crate) fn is_about_config(key: &[u8]) -> bool {
     let known: [&[u8]; 4] = [b"config", b"config/record", b"service_middleware", b"users"];
     key == CLUSTER_ID || path(key).is_some_and(|path| known.contains(&path))
@@ -137,7 +141,8 @@ pub(crate) fn is_about_phase(key: &[u8]) -> bool {
     path(key).is_some_and(|path| path == OLD_ETCD.as_bytes() || path == HANDED_BACK.as_bytes())
 }
 
-/// True for the records of stores, their weights, placement rules, label rules and affinity groups, in any cluster.
+/// True for the records of stores, their weights, placement rules, label rules and affinity groups, in any
+/// cluster.
 pub fn is_about_placement(key: &[u8]) -> bool {
     let starts =
         ["raft/s/", "schedule/store_weight/", "rules/", "rule_group/", "region_label/", "affinity_groups/"];
@@ -253,7 +258,8 @@ impl Keys {
         self.under(&format!("maintenance/{kind}"))
     }
 
-    /// A record of the leader about the health of the cluster, or the prefix of several. tikv/pd does not have these keys.
+    /// A record of the leader about the health of the cluster, or the prefix of several. tikv/pd does not
+    /// have these keys.
     pub fn health(&self, name: &str) -> Bytes {
         self.under(&format!("health/{name}"))
     }
@@ -263,8 +269,8 @@ impl Keys {
         self.health("mutes")
     }
 
-    /// Users with the hashes of their passwords, and roles with their permissions: JSON. tikv/pd does not have this key,
-    /// because etcd keeps them elsewhere.
+    /// Users with the hashes of their passwords, and roles with their permissions: JSON. tikv/pd does not
+    /// have this key, because etcd keeps them elsewhere.
     pub fn users(&self) -> Bytes {
         self.under("users")
     }
@@ -279,8 +285,8 @@ impl Keys {
         self.shared.config().into()
     }
 
-    /// The author and time of each configuration item's last change, and temporary values: JSON. tikv/pd does not have
-    /// this key.
+    /// The author and time of each configuration item's last change, and temporary values: JSON. tikv/pd does
+    /// not have this key.
     pub fn config_record(&self) -> Bytes {
         self.under("config/record")
     }
@@ -290,7 +296,8 @@ impl Keys {
         self.under("config0")
     }
 
-    /// How Regions replicate between two data centres: JSON. It exists while the replication mode is `dr-auto-sync`.
+    /// How Regions replicate between two data centres: JSON. It exists while the replication mode is
+    /// `dr-auto-sync`.
     pub fn dr_auto_sync(&self) -> Bytes {
         self.under("replication_mode/dr-auto-sync")
     }
@@ -300,18 +307,20 @@ impl Keys {
         self.under("gc/safe_point")
     }
 
-    /// The permit by which this group has replaced the members of a tikv/pd: protobuf [`Permit`]. tikv/pd does not have the
-    /// keys below `switch/`.
+    /// The permit by which this group has replaced the members of a tikv/pd: protobuf [`Permit`]. tikv/pd
+    /// does not have the keys below `switch/`.
     pub fn switch_permit(&self) -> Bytes {
         self.under(Permit::PATH)
     }
 
-    /// Exists while the etcd of the replaced tikv/pd still serves clients. It has the revision of the fence there: decimal text.
+    /// Exists while the etcd of the replaced tikv/pd still serves clients. It has the revision of the fence
+    /// there: decimal text.
     pub fn old_etcd(&self) -> Bytes {
         self.under(OLD_ETCD)
     }
 
-    /// The members of that tikv/pd that may still run, and the revision of the fence: protobuf. It does not exist once all are replaced or gone.
+    /// The members of that tikv/pd that may still run, and the revision of the fence: protobuf. It does not
+    /// exist once all are replaced or gone.
     pub fn old_members(&self) -> Bytes {
         self.under("switch/old_members")
     }
@@ -321,8 +330,8 @@ impl Keys {
         self.under(HANDED_BACK)
     }
 
-    /// Prefix of the records of clients' leases. tikv/pd does not have these keys, because etcd keeps its leases
-    /// elsewhere.
+    /// Prefix of the records of clients' leases. tikv/pd does not have these keys, because etcd keeps its
+    /// leases elsewhere.
     pub fn leases(&self) -> Bytes {
         self.under("lease/")
     }
@@ -402,13 +411,14 @@ impl Keys {
         self.under(&format!("affinity_groups/{group_id}"))
     }
 
-    /// Prefix of the placement rules. Each is a JSON record. Its name is the hexadecimal names of group and rule,
-    /// joined by a minus sign.
+    /// Prefix of the placement rules. Each is a JSON record. Its name is the hexadecimal names of group and
+    /// rule, joined by a minus sign.
     pub fn placement_rules(&self) -> Bytes {
         self.under("rules/")
     }
 
-    /// End (exclusive) of the placement rules. The range from [`Keys::rule_groups`] on has the rules and their groups.
+    /// End (exclusive) of the placement rules. The range from [`Keys::rule_groups`] on has the rules and
+    /// their groups.
     pub fn placement_rules_end(&self) -> Bytes {
         self.under("rules0")
     }
@@ -432,7 +442,8 @@ impl Keys {
         self.under(&format!("rule_group/{group_id}"))
     }
 
-    /// Prefix of the parts of a large change of placement rules. They exist only until the change is complete.
+    /// Prefix of the parts of a large change of placement rules. They exist only until the change is
+    /// complete.
     pub fn staged_placement_rules(&self) -> Bytes {
         self.under(&format!("{STAGED}rules/"))
     }
@@ -457,8 +468,8 @@ impl Keys {
         self.under("member/")
     }
 
-    /// The ID of the member with this name: decimal text. tikv/pd does not have this key. A new member writes it only
-    /// if it does not exist, so that a name has one owner.
+    /// The ID of the member with this name: decimal text. tikv/pd does not have this key. A new member writes
+    /// it only if it does not exist, so that a name has one owner.
     pub fn member_name(&self, name: &str) -> Bytes {
         self.under(&format!("member_name/{name}"))
     }
@@ -468,8 +479,8 @@ impl Keys {
         self.under("member0")
     }
 
-    /// Whether a record holds only for this group of members, such as the members themselves and the leases of clients.
-    /// A new group that takes over the cluster must not copy it.
+    /// Whether a record holds only for this group of members, such as the members themselves and the leases
+    /// of clients. A new group that takes over the cluster must not copy it.
     pub fn is_of_this_group(&self, key: &[u8]) -> bool {
         let roots = [
             self.members(),
@@ -481,7 +492,8 @@ impl Keys {
         key == CLUSTER_ID || key == self.leader() || roots.iter().any(|root| key.starts_with(root))
     }
 
-    /// The ID of the voter with which a member is swapping places: decimal text. tikv/pd does not have this key.
+    /// The ID of the voter with which a member is swapping places: decimal text. tikv/pd does not have this
+    /// key.
     pub fn member_replaces(&self, member_id: u64) -> Bytes {
         self.under(&format!("member/{member_id}/replaces"))
     }
@@ -506,7 +518,8 @@ impl Keys {
         self.under(&format!("member/{member_id}/program_version"))
     }
 
-    /// The incarnation of a member, which identifies its data directory: text. tikv/pd does not have this key.
+    /// The incarnation of a member, which identifies its data directory: text. tikv/pd does not have this
+    /// key.
     pub fn member_incarnation(&self, member_id: u64) -> Bytes {
         self.under(&format!("member/{member_id}/incarnation"))
     }

@@ -1,5 +1,5 @@
-//! Redacts users' keys and values in logs and error messages, according to `security.redact-info-log`. A response field
-//! whose purpose is to return a key is never redacted.
+//! Redacts users' keys and values in logs and error messages, according to `security.redact-info-log`. A
+//! response field whose purpose is to return a key is never redacted.
 
 use std::borrow::Cow;
 use std::sync::OnceLock;

@@ -1,8 +1,8 @@
-//! Starts a new group from a snapshot of another one. `pd-ctl snapshot restore` puts the file into the empty data directory of
-//! the first member, and its first leader writes the records into the new state.
+//! Starts a new group from a snapshot of another one. `pd-ctl snapshot restore` puts the file into the empty
+//! data directory of the first member, and its first leader writes the records into the new state.
 //!
-//! The old group went on after the snapshot. So IDs and revisions continue far above those of the snapshot, and scheduling
-//! is halted until somebody has compared the stores and the configuration with the cluster.
+//! The old group went on after the snapshot. So IDs and revisions continue far above those of the snapshot,
+//! and scheduling is halted until somebody has compared the stores and the configuration with the cluster.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,7 +20,8 @@ use crate::keys::{self, Keys};
 use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 use crate::wall_clock;
 
-/// Number of revisions to skip if the clock is of no use, so that clients do not wait for a revision of the old group.
+/// Number of revisions to skip if the clock is of no use, so that clients do not wait for a revision of the
+/// old group.
 const REVISIONS_SKIPPED: u64 = 1_000_000_000;
 /// Highest revision of a snapshot. etcd's API has signed revisions, and the new group needs room above it.
 const REVISION_MAX: u64 = 1 << 62;
@@ -129,7 +130,8 @@ impl RestoredSnapshot {
         })
     }
 
-    /// Removes the file from the data directory of a member that has its cluster. After a power cut, it must not come back.
+    /// Removes the file from the data directory of a member that has its cluster. After a power cut, it must
+    /// not come back.
     pub fn remove_from(data_dir: &Path) {
         let path = data_dir.join(RESTORED_FILE);
         let removed = match std::fs::remove_file(&path) {
@@ -188,7 +190,8 @@ fn next_record(
     Ok(Some((key, value)))
 }
 
-/// The records of the last IDs, raised above all IDs that other groups may have allocated since `records` were copied.
+/// The records of the last IDs, raised above all IDs that other groups may have allocated since `records`
+/// were copied.
 pub fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<[(Bytes, Bytes); 2]> {
     let last_id =
         continue_above(number(records, &keys.alloc_id())?, IDS_SKIPPED, bound_ns(keys, records)?, now_ns());
@@ -200,13 +203,14 @@ pub fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<[(B
     ])
 }
 
-/// The revision at which a new group starts, if its records were copied at revision `old` and with this timestamp bound,
-/// which is 0 if it is unknown.
+/// The revision at which a new group starts, if its records were copied at revision `old` and with this
+/// timestamp bound, which is 0 if it is unknown.
 pub fn first_revision(old: Revision, bound_ns: u64) -> Revision {
     Revision(continue_above(old.0, REVISIONS_SKIPPED, bound_ns, now_ns()))
 }
 
-/// The system's clock is enough, because the member that restores or takes over a cluster has no others to compare it with.
+/// The system's clock is enough, because the member that restores or takes over a cluster has no others to
+/// compare it with.
 fn now_ns() -> u64 {
     u64::try_from(wall_clock::now_ns()).unwrap_or(0)
 }
@@ -224,8 +228,9 @@ fn number(records: &BTreeMap<Bytes, Bytes>, key: &Bytes) -> io::Result<u64> {
     })
 }
 
-/// The configuration with `halt-scheduling`. Otherwise the planner would immediately remove replicas, for example because the
-/// snapshot is older than a higher `max-replicas` or than some stores. A damaged configuration is reported where it is read.
+/// The configuration with `halt-scheduling`. Otherwise the planner would immediately remove replicas, for
+/// example because the snapshot is older than a higher `max-replicas` or than some stores. A damaged
+/// configuration is reported where it is read.
 pub fn halted(config: Option<&Bytes>) -> Bytes {
     let parsed = config.map_or_else(|| Ok(Map::new()), |bytes| serde_json::from_slice(bytes));
     let mut config = match (parsed, config) {

@@ -1,5 +1,5 @@
-//! Encodes the newest version of each key as a snapshot file, from which [`restore`](crate::restore) starts a new group.
-//! `api::SnapshotEncoder` describes the format.
+//! Encodes the newest version of each key as a snapshot file, from which [`restore`](crate::restore) starts a
+//! new group. `api::SnapshotEncoder` describes the format.
 
 use std::io;
 
@@ -24,7 +24,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// If `kept_by` is an encrypted directory, the values are encrypted like its files, and the snapshot needs its master key.
+    /// If `kept_by` is an encrypted directory, the values are encrypted like its files, and the snapshot
+    /// needs its master key.
     ///
     /// # Errors
     /// One of the first records cannot be encoded.

@@ -91,7 +91,8 @@ impl Budget {
         Ok(Permit { in_total, of_readers })
     }
 
-    /// Takes only from the readers' share, for an amount that was taken from the whole before the client was known.
+    /// Takes only from the readers' share, for an amount that was taken from the whole before the client was
+    /// known.
     pub(crate) fn try_take_share(&self, amount: usize) -> Result<OwnedSemaphorePermit, OverBudget> {
         self.readers.try_take(amount).ok_or(OverBudget { max: self.readers.max(), of_readers: true })
     }
@@ -130,7 +131,8 @@ impl Permit {
 }
 
 impl OverBudget {
-    /// Whose limit it is, for texts such as `12 watches{} are open already`. Empty for the limit of all clients.
+    /// Whose limit it is, for texts such as `12 watches{} are open already`. Empty for the limit of all
+    /// clients.
     pub fn whose(self) -> &'static str {
         if self.of_readers { " of clients with the role read" } else { "" }
     }

@@ -1,5 +1,5 @@
-//! Keeps bursts on many streams from delaying other requests. The runtime runs its tasks in turn, so a timestamp would
-//! otherwise wait until each of a thousand stores has had a batch of heartbeats decoded.
+//! Keeps bursts on many streams from delaying other requests. The runtime runs its tasks in turn, so a
+//! timestamp would otherwise wait until each of a thousand stores has had a batch of heartbeats decoded.
 
 use tokio::sync::Semaphore;
 
@@ -14,7 +14,8 @@ impl Bursts {
         Bursts(Semaphore::new(READY_PER_THREAD * tokio::runtime::Handle::current().metrics().num_workers()))
     }
 
-    /// Waits until a burst may continue. Other tasks run first, and the waiting bursts stay out of the runtime's queue.
+    /// Waits until a burst may continue. Other tasks run first, and the waiting bursts stay out of the
+    /// runtime's queue.
     pub async fn turn(&self) {
         let _ready = self.0.acquire().await;
         tokio::task::yield_now().await;

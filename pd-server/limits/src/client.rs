@@ -48,7 +48,8 @@ pub struct ClientConnection {
     address: IpAddr,
     usage: Arc<Usage>,
     is_rate_limited: bool,
-    /// Set once the client's role is known. A reader holds a permit from the readers' share of the connections.
+    /// Set once the client's role is known. A reader holds a permit from the readers' share of the
+    /// connections.
     identified: OnceLock<Option<OwnedSemaphorePermit>>,
     closing: CancellationToken,
 }
@@ -97,8 +98,8 @@ impl ClientConnection {
         self.address
     }
 
-    /// Cancelled when the server must close this connection. Each connection has its own token, because all of them
-    /// would compete for the lock of a shared one.
+    /// Cancelled when the server must close this connection. Each connection has its own token, because all
+    /// of them would compete for the lock of a shared one.
     pub fn closing(&self) -> CancellationToken {
         self.closing.clone()
     }
@@ -108,9 +109,9 @@ impl ClientConnection {
         self.is_rate_limited = false;
     }
 
-    /// Notes whether the client is a reader. The first request that needs a role decides this, because a certificate
-    /// does not show the role of a token or user. If readers have too many connections, this one is closed after the
-    /// response.
+    /// Notes whether the client is a reader. The first request that needs a role decides this, because a
+    /// certificate does not show the role of a token or user. If readers have too many connections, this one
+    /// is closed after the response.
     pub fn identify(&self, is_reader: bool) -> Result<(), ClientLimited> {
         if self.identified.get().is_some() {
             return Ok(());
@@ -154,7 +155,8 @@ impl Drop for ClientConnection {
     }
 }
 
-/// One address gets at most three quarters of `all` connections, which are few if the process has few file descriptors.
+/// One address gets at most three quarters of `all` connections, which are few if the process has few file
+/// descriptors.
 fn connections_max(all: usize) -> usize {
     CONNECTIONS_PER_ADDRESS_MAX.min(all / 4 * 3).max(1)
 }

@@ -17,8 +17,8 @@ use crate::{
 
 /// How long readers may exceed their rate. Many programs together send larger bursts than one address does.
 const READ_BURST: Duration = Duration::from_millis(100);
-/// Concurrent long HTTP responses. Each uses at most a few MiB, for the beginning of a streamed list or for a whole list of
-/// 10,240 Regions.
+/// Concurrent long HTTP responses. Each uses at most a few MiB, for the beginning of a streamed list or for a
+/// whole list of 10,240 Regions.
 const LONG_RESPONSES_MAX: usize = 64;
 
 /// Declares each budget once, with its field and its size.
@@ -26,8 +26,8 @@ macro_rules! limits {
     ($($(#[$doc:meta])* $field:ident: $budget:expr,)*) => {
         /// The budgets and rate limiters of one member.
         ///
-        /// *Readers* are clients that may only read, so there are none while access is open. Their requests use the
-        /// view [`Self::of_readers`], which leaves room for stores, operators and timestamps.
+        /// *Readers* are clients that may only read, so there are none while access is open. Their requests
+        /// use the view [`Self::of_readers`], which leaves room for stores, operators and timestamps.
         pub struct Limits {
             $($(#[$doc])* pub $field: Budget,)*
             pub(crate) addresses: Addresses,
@@ -56,10 +56,11 @@ macro_rules! limits {
 }
 
 limits! {
-    /// The server lowers this to half of its file descriptors, because files and other members need the rest. Further
-    /// connections wait in the kernel's backlog.
+    /// The server lowers this to half of its file descriptors, because files and other members need the rest.
+    /// Further connections wait in the kernel's backlog.
     connections: Budget::of_permits("connections", 16_384),
-    /// Requests and streams of readers, except for timestamps. This is four per connection, and each needs a few KB.
+    /// Requests and streams of readers, except for timestamps. This is four per connection, and each needs a
+    /// few KB.
     read_requests: Budget::only_of_readers("read-requests", 48 * CALLS_MAX as usize),
     /// Bodies that are being received.
     bodies: Budget::of_bytes("bodies", 64 * BODY_BYTES_MAX),
@@ -68,7 +69,8 @@ limits! {
     incomplete_messages: Budget::of_bytes("incomplete-messages", 8 * INCOMPLETE_BYTES_MAX),
     /// Further callers can ask the leader directly.
     forwarded_calls: Budget::of_permits("forwarded-calls", 4 * CALLS_MAX as usize),
-    /// A cluster with a thousand stores and as many TiDB servers has about 22,000 watches, which need a few KB each.
+    /// A cluster with a thousand stores and as many TiDB servers has about 22,000 watches, which need a few
+    /// KB each.
     watches: Budget::of_permits("watches", 48 * CALLS_MAX as usize),
     /// Unread gRPC responses. While a response is being encoded, it is in memory twice.
     large_responses: Budget::of_bytes("large-answers", 32 * RESPONSE_BYTES_MAX),
@@ -78,9 +80,11 @@ limits! {
     page_responses: Budget::of_permits("page-answers", LONG_RESPONSES_MAX),
     /// Requests for the files, lists and streams of the web page, which share one thread.
     page_requests: Budget::of_permits("page-requests", 8),
-    /// The other routes on that thread mostly wait, and a request for the health status must get a permit meanwhile.
+    /// The other routes on that thread mostly wait, and a request for the health status must get a permit
+    /// meanwhile.
     v2_requests: Budget::of_permits("v2-requests", 64),
-    /// Threads that read long ranges. A thousand stores may ask concurrently, and timestamps need the CPUs too.
+    /// Threads that read long ranges. A thousand stores may ask concurrently, and timestamps need the CPUs
+    /// too.
     long_reads: Budget::of_permits("long-reads", 4),
     /// Passes that count or rank many Regions. Streamed lists have a budget of their own.
     region_passes: Budget::of_permits("region-passes", 4),
@@ -90,7 +94,8 @@ limits! {
     forecasts: Budget::of_permits("forecasts", 1),
     /// Each snapshot over etcd's API reads the whole state.
     snapshots: Budget::of_permits("snapshots", 1),
-    /// Searches of the log and reads of system information. Each blocks a thread, and a search can use a whole CPU.
+    /// Searches of the log and reads of system information. Each blocks a thread, and a search can use a
+    /// whole CPU.
     diagnostics: Budget::of_permits("diagnostics", 8),
     /// Hashing a password needs 19 MiB and a CPU.
     passwords: Budget::of_permits("passwords", 1),
@@ -124,7 +129,8 @@ impl Limits {
         matches!(self.view, View::Readers { .. })
     }
 
-    /// The runtime for bulk work, or the current one if it could not be started. Tasks that are spawned from it stay on it.
+    /// The runtime for bulk work, or the current one if it could not be started. Tasks that are spawned from
+    /// it stay on it.
     pub fn low_priority(&self) -> Handle {
         self.low_priority.handle()
     }

@@ -32,7 +32,8 @@ impl RateLimiter {
         true
     }
 
-    /// Returns how long the next `requests` must wait. If that is too long, it returns `None` and they do not count.
+    /// Returns how long the next `requests` must wait. If that is too long, it returns `None` and they do not
+    /// count.
     pub fn reserve(&self, now: Instant, requests: usize) -> Option<Duration> {
         let mut next = self.next.lock();
         let begin = now.max(*next);

@@ -69,8 +69,8 @@ pub async fn keep_backups(pd: Arc<Pd>) {
     }
 }
 
-/// The snapshots of one member. Their names hold the cluster and the member, so members can share a directory, and one that has
-/// started a new cluster by accident deletes no snapshot of the old one.
+/// The snapshots of one member. Their names hold the cluster and the member, so members can share a
+/// directory, and one that has started a new cluster by accident deletes no snapshot of the old one.
 struct Backups {
     config: BackupConfig,
     cluster_id: u64,
@@ -83,8 +83,8 @@ impl Backups {
         Self { config: config.clone(), cluster_id, prefix: format!("{cluster_id}-{member}-") }
     }
 
-    /// Writes a snapshot if one is due, and returns the time until the next. The files say when that is, so that a member which
-    /// keeps restarting does not replace them all.
+    /// Writes a snapshot if one is due, and returns the time until the next. The files say when that is, so
+    /// that a member which keeps restarting does not replace them all.
     fn update(&self, kv: &Kv, data_dir: &DataDir, now: SystemTime) -> io::Result<Duration> {
         // An unwritable directory is reported even before there is a cluster.
         DirBuilder::new().recursive(true).mode(0o700).create(&self.config.dir)?;
@@ -101,7 +101,7 @@ impl Backups {
         let (draft, path) = (self.config.dir.join(format!("{}next.part", self.prefix)), self.path(now));
         let written = self.write(kv, data_dir, &draft).and_then(|()| fs::rename(&draft, &path));
         written.inspect_err(|_| drop(fs::remove_file(&draft)))?;
-        // Unlike `disk::sync_folder`, a failure here must not end the process.
+        // Unlike `disk::sync_directory`, a failure here must not end the process.
         match File::open(&self.config.dir)?.sync_all() {
             Err(error) if error.kind() != io::ErrorKind::InvalidInput => return Err(error),
             Ok(()) | Err(_) => info!(path = %path.display(), "snapshot saved"),
@@ -127,7 +127,8 @@ impl Backups {
         self.config.dir.join(format!("{}{time}Z.snap", self.prefix))
     }
 
-    /// The files with their times, the oldest first. Those from the future, which a wrong clock has named, count as oldest.
+    /// The files with their times, the oldest first. Those from the future, which a wrong clock has named,
+    /// count as oldest.
     fn list(&self, now: SystemTime) -> io::Result<Vec<(SystemTime, PathBuf)>> {
         let time = |name: &str| {
             let time = name.strip_prefix(&self.prefix)?.strip_suffix("Z.snap")?;

@@ -1,5 +1,5 @@
-//! One member of a PD group ([`pd::Pd`]): its startup, the discovery of other members, membership changes, leadership, the
-//! copy of the Regions that followers keep, and the [`migration`] from and to tikv/pd.
+//! One member of a PD group ([`pd::Pd`]): its startup, the discovery of other members, membership changes,
+//! leadership, the copy of the Regions that followers keep, and the [`migration`] from and to tikv/pd.
 //!
 //! This crate serves only the peer port. It does not know the client port, the stores or the running planner.
 
@@ -22,7 +22,7 @@ pub use membership::discovery::MemberRefused;
 pub use membership::member_directory::MemberDirectory;
 pub use membership::members::Members;
 pub use membership::membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
-pub use membership::ping::answers;
+pub use membership::ping::responds;
 pub use membership::service::ClusterService;
 pub use membership::url_check::WrongUrl;
 pub use pd_kv::data_dir::{DataDirError, MemberId};
@@ -42,7 +42,8 @@ pub struct Member {
     pub client_urls: Vec<String>,
     /// The version of PD that its program is compatible with, for example `v9.0.0-beta.2`.
     pub binary_version: String,
-    /// Version and build of its program itself, for example `1.0.0+3f2a9c1`. Empty if it does not report them.
+    /// Version and build of its program itself, for example `1.0.0+3f2a9c1`. Empty if it does not report
+    /// them.
     pub program_version: String,
     pub deploy_path: String,
     /// The commit that its program was built from.
@@ -61,29 +62,30 @@ pub enum MemberRole {
     Learner,
 }
 
-/// The state of a member, as far as the queried member can know it. Several fields are known only to the leader.
+/// The state of a member, as far as the queried member can know it. Several fields are known only to the
+/// leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberState {
     pub member: Member,
     pub role: MemberRole,
     /// Members with a higher priority are preferred as leader.
     pub leader_priority: i32,
-    /// Whether the leader has received a message from it within the last second. `None` if the queried member is not
-    /// the leader.
+    /// Whether the leader has received a message from it within the last second. `None` if the queried member
+    /// is not the leader.
     pub healthy: Option<bool>,
-    /// Milliseconds since the leader last received a message from it. 0 for the leader itself, `None` if the queried
-    /// member is not the leader.
+    /// Milliseconds since the leader last received a message from it. 0 for the leader itself, `None` if the
+    /// queried member is not the leader.
     pub silent_ms: Option<u64>,
-    /// Index of the last entry that is known to be in its log. For the queried member itself, the last entry that it
-    /// applied. `None` if unknown.
+    /// Index of the last entry that is known to be in its log. For the queried member itself, the last entry
+    /// that it applied. `None` if unknown.
     pub index: Option<u64>,
     /// Number of entries by which it is behind the log of the queried member.
     pub lag_entries: Option<u64>,
-    /// Milliseconds for which it has lacked entries without accepting any. `None` if the queried member is not the
-    /// leader.
+    /// Milliseconds for which it has lacked entries without accepting any. `None` if the queried member is
+    /// not the leader.
     pub stuck_ms: Option<u64>,
-    /// The member rejects entries that it had acknowledged, so it has lost them. False if the queried member is not the
-    /// leader.
+    /// The member rejects entries that it had acknowledged, so it has lost them. False if the queried member
+    /// is not the leader.
     pub lost_entries: bool,
     /// False if the queried member is not the leader.
     pub disk_full: bool,

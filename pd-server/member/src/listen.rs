@@ -30,16 +30,17 @@ use tracing::{debug, info, warn};
 
 use crate::membership::service::ClusterService;
 
-/// After this time without data the server pings the other member, and closes the connection if no response comes within
-/// the same time. A stopped process or a broken network would otherwise go unnoticed.
+/// After this time without data the server pings the other member, and closes the connection if no response
+/// comes within the same time. A stopped process or a broken network would otherwise go unnoticed.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
-/// How long a URL may be in use. The system can need a moment to free the sockets of a process that was killed.
+/// How long a URL may be in use. The system can need a moment to free the sockets of a process that was
+/// killed.
 const FREED_MAX: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Listens on the URLs. One whose address an earlier URL already serves gets no socket. `kind` is for the error: `client` or
-/// `peer`.
+/// Listens on the URLs. One whose address an earlier URL already serves gets no socket. `kind` is for the
+/// error: `client` or `peer`.
 pub async fn bind(urls: &[ServerUrl], kind: &str) -> io::Result<Vec<(ServerUrl, TcpListener)>> {
     let (mut listeners, mut own) = (Vec::new(), Vec::new());
     for url in urls {
@@ -97,9 +98,9 @@ impl PeerListeners {
         Ok(Self { listeners: bind(&urls, "peer").await? })
     }
 
-    /// Serves Raft, `cluster` and `others` on this runtime, which must be the one that has bound the URLs. The handshake says
-    /// how connections are protected, and the rules say which certificates members have. Dropping the returned tasks closes
-    /// all connections, including those with endless streams.
+    /// Serves Raft, `cluster` and `others` on this runtime, which must be the one that has bound the URLs.
+    /// The handshake says how connections are protected, and the rules say which certificates members have.
+    /// Dropping the returned tasks closes all connections, including those with endless streams.
     pub fn serve(
         self,
         runtime: &Handle,
@@ -125,8 +126,8 @@ impl PeerListeners {
 /// A connection that may be served, and when it was opened.
 type Opened = (Stream, Instant);
 
-/// Accepts connections until the task is dropped. Connections that are not authenticated yet have their own limit, so they
-/// cannot keep members out. At that limit, the oldest of them is closed.
+/// Accepts connections until the task is dropped. Connections that are not authenticated yet have their own
+/// limit, so they cannot keep members out. At that limit, the oldest of them is closed.
 pub(super) async fn accept(listener: TcpListener, tls: Tls, rules: Option<Arc<Rules>>, routes: Services) {
     let mut accepting = Accepting::default();
     let mut opening = JoinSet::<Option<Opened>>::new();

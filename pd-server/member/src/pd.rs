@@ -40,7 +40,7 @@ use crate::migration::in_place::{self, Replaced};
 use crate::migration::inheritance::{Inheritance, Origin};
 use crate::migration::old_files::OldFilesService;
 use crate::migration::shadow::Shadow;
-use crate::migration::{encryption, Migration, keep_out};
+use crate::migration::{Migration, encryption, keep_out};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
 use crate::startup::clock_check::Facts;
 use crate::startup::joining::look_before_joining;
@@ -92,13 +92,14 @@ struct Running {
 }
 
 impl Pd {
-    /// The index of the last applied entry. Raft's status learns of it up to a tick later than the state does.
+    /// The index of the last applied entry. Raft's status learns of it up to a tick later than the state
+    /// does.
     pub fn applied_index(&self, raft: &GroupStatus) -> u64 {
         self.kv.announced().borrow().index.min(raft.committed).max(raft.applied)
     }
 
-    /// Starts a member: opens its directory, finds the other members at the first start, and joins the Raft group. Returns
-    /// once it runs, possibly before there is a leader.
+    /// Starts a member: opens its directory, finds the other members at the first start, and joins the Raft
+    /// group. Returns once it runs, possibly before there is a leader.
     ///
     /// # Errors
     /// The directory, a file, a socket or the clock has a problem, or another member rejects this one.
@@ -111,8 +112,8 @@ impl Pd {
         Self::start_reporting(config, clock, &Waiting::default()).await
     }
 
-    /// Like [`Pd::start_with`], but reports in `waiting` what it is waiting for. The future is boxed so that other crates do
-    /// not compile it again.
+    /// Like [`Pd::start_with`], but reports in `waiting` what it is waiting for. The future is boxed so that
+    /// other crates do not compile it again.
     pub fn start_reporting(
         config: Config,
         clock: WallClock,
@@ -371,8 +372,8 @@ async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartErr
     }
 }
 
-/// Takes the cluster of tikv/pd over, if the command line asks for it and the group has no cluster yet. An earlier start
-/// may have been interrupted.
+/// Takes the cluster of tikv/pd over, if the command line asks for it and the group has no cluster yet. An
+/// earlier start may have been interrupted.
 async fn origin(
     replaced: Option<&Replaced>,
     view: &StateView,
@@ -461,8 +462,8 @@ fn log_unusual_settings(config: &Config, directory: &MemberDirectory) {
     }
 }
 
-/// True if no other member can hold back this member's clock. The membership decides, if there is one. Flags count only
-/// at the first start.
+/// True if no other member can hold back this member's clock. The membership decides, if there is one. Flags
+/// count only at the first start.
 fn is_alone(config: &Config, directory: &MemberDirectory, membership: &ConfState) -> bool {
     let own = directory.own().id;
     if !membership.voters.is_empty() {

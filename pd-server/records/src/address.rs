@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use url::Host;
 
-/// True if both addresses lead to the same socket. An address is `host:port`, or a URL of a server. Differences in
-/// case, a final slash or dot, a default port, and the form of an IP address do not matter. `localhost` matches both
-/// loopback addresses. Other names are not looked up.
+/// True if both addresses lead to the same socket. An address is `host:port`, or a URL of a server.
+/// Differences in case, a final slash or dot, a default port, and the form of an IP address do not matter.
+/// `localhost` matches both loopback addresses. Other names are not looked up.
 pub fn is_same(a: &str, b: &str) -> bool {
     match (parse(a), parse(b)) {
         (Some((host_a, port_a)), Some((host_b, port_b))) => {

@@ -1,5 +1,5 @@
-//! Allocates unique IDs. A leader reserves a window of 1,000 IDs through Raft, and then allocates them from memory. So
-//! it writes to the log once per 1,000 IDs, and no ID is ever allocated twice.
+//! Allocates unique IDs. A leader reserves a window of 1,000 IDs through Raft, and then allocates them from
+//! memory. So it writes to the log once per 1,000 IDs, and no ID is ever allocated twice.
 
 use std::sync::Arc;
 
@@ -19,8 +19,8 @@ const RESERVE_TRIES: usize = 3;
 /// Highest value to which a tool can raise the last reserved ID. The IDs above it are enough for ever.
 const RAISED_MAX: u64 = 1 << 62;
 
-/// How far allocation continues above an ID that a store uses although it was never allocated. Other Regions with such IDs
-/// may not have reported yet.
+/// How far allocation continues above an ID that a store uses although it was never allocated. Other Regions
+/// with such IDs may not have reported yet.
 const UNKNOWN_MARGIN: u64 = 100_000_000;
 
 /// Allocates IDs. It is cheap to clone, and works from any thread.
@@ -70,8 +70,8 @@ impl Ids {
         Self { kv, window: Arc::default() }
     }
 
-    /// Allocates `count` consecutive IDs (0 counts as 1), and returns the last one. This works only as leader of
-    /// `term`.
+    /// Allocates `count` consecutive IDs (0 counts as 1), and returns the last one. This works only as leader
+    /// of `term`.
     ///
     /// The first ID of a new cluster is 1. A new leader skips the rest of the former leader's window.
     pub async fn alloc(&self, term: Term, count: u32) -> Result<u64, IdError> {
@@ -96,8 +96,8 @@ impl Ids {
         Err(IdError::Contended)
     }
 
-    /// Raises the last reserved ID for a tool that has used IDs of its own choice, if the conditions hold. All later IDs
-    /// are above it.
+    /// Raises the last reserved ID for a tool that has used IDs of its own choice, if the conditions hold.
+    /// All later IDs are above it.
     pub async fn raise(&self, term: Term, to: u64, conditions: Vec<Compare>) -> Result<TxnResult, IdError> {
         check_last_id(to)?;
         // Only this leader can reserve IDs, and it cannot do so while the window is locked.
@@ -119,8 +119,8 @@ impl Ids {
         Ok(done?)
     }
 
-    /// If this ID was never allocated, returns the last reserved ID that is safe from now on. An ID that is too high to be
-    /// ever reached needs none.
+    /// If this ID was never allocated, returns the last reserved ID that is safe from now on. An ID that is
+    /// too high to be ever reached needs none.
     pub async fn safe_above(&self, term: Term, used: u64) -> Result<Option<u64>, IdError> {
         let window = self.window(term).await?;
         Ok(Some(used.saturating_add(UNKNOWN_MARGIN)).filter(|to| used > window.last && *to <= RAISED_MAX))

@@ -1,5 +1,5 @@
-//! Maintenance tasks, with which programs such as Kubernetes operators exclude each other. At most one task runs at a
-//! time, and it lasts until it is ended by name.
+//! Maintenance tasks, with which programs such as Kubernetes operators exclude each other. At most one task
+//! runs at a time, and it lasts until it is ended by name.
 
 use pd_kv::keys::Keys;
 use pd_kv::state::{Compare, Kv, KvError, Op, Txn, Writer};

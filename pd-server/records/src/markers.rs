@@ -1,4 +1,5 @@
-//! Markers that tools such as BR set on the cluster while they restore it. Only the presence of a marker's key counts.
+//! Markers that tools such as BR set on the cluster while they restore it. Only the presence of a marker's
+//! key counts.
 
 use bytes::Bytes;
 use pd_kv::keys::Keys;

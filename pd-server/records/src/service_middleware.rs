@@ -1,5 +1,6 @@
-//! tikv/pd's configuration `service-middleware`: limits for single calls and routes, and whether there is an audit log. It is
-//! a record of its own in the state, in tikv/pd's form. Each member applies it to the requests that it gets.
+//! tikv/pd's configuration `service-middleware`: limits for single calls and routes, and whether there is an
+//! audit log. It is a record of its own in the state, in tikv/pd's form. Each member applies it to the
+//! requests that it gets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -187,8 +188,8 @@ impl ServiceMiddleware {
         self.0.applied.load().limits.admit(name)
     }
 
-    /// Changes the record as the leader. `edit` runs again if another change came first. Returns once the change
-    /// is in force on this member.
+    /// Changes the record as the leader. `edit` runs again if another change came first. Returns once the
+    /// change is in force on this member.
     pub async fn change(
         &self,
         writer: &Writer,

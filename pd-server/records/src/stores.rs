@@ -4,7 +4,8 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 use proto::metapb::{NodeState, Store, StoreState};
 
-/// Reads a record. Before v6.0, tikv/pd wrote only `state`, and it never rewrites the record of a removed store.
+/// Reads a record. Before v6.0, tikv/pd wrote only `state`, and it never rewrites the record of a removed
+/// store.
 pub fn decode(record: Bytes) -> Result<Store, DecodeError> {
     let mut store = Store::decode(record)?;
     match store.state() {

@@ -1,4 +1,5 @@
-//! Times in UTC as text, for formats that files and tikv/pd prescribe. The patterns are those of [`jiff::fmt::strtime`].
+//! Times in UTC as text, for formats that files and tikv/pd prescribe. The patterns are those of
+//! [`jiff::fmt::strtime`].
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ pub fn format(pattern: &str, since_epoch: Duration) -> String {
     EPOCH.saturating_add(since_epoch).strftime(pattern).to_string()
 }
 
-/// Parses a time and returns it as the time since 1970. `pattern` must end with the seconds, which may have a fraction in
-/// `text`.
+/// Parses a time and returns it as the time since 1970. `pattern` must end with the seconds, which may have a
+/// fraction in `text`.
 pub fn parse(pattern: &str, text: &str) -> Option<Duration> {
     let time = DateTime::strptime(format!("{pattern}%.f"), text).ok()?;
     let since_epoch = Duration::try_from(time.duration_since(EPOCH)).ok()?;

@@ -189,7 +189,8 @@ async fn a_store_boots_step_by_step() {
         pd.client.is_snapshot_recovering(pdpb::IsSnapshotRecoveringRequest { header: None }).await;
     assert!(!recovering.unwrap().into_inner().marked);
 
-    // Resource control: settings and controller exist, and a watch from the revision in the header repeats them.
+    // Resource control: settings and controller exist, and a watch from the revision in the header repeats
+    // them.
     let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let get = |key: &str, end: &str| meta_storagepb::GetRequest {
         header: None,

@@ -198,8 +198,8 @@ async fn http_and_grpc_share_a_port() {
     assert_eq!(status, 200);
     assert!(body.contains("\netcd_server_is_leader 1\n"), "{body}");
     assert!(body.contains("\npd_tso_events{type=\"requests\",group=\"0\"} "), "{body}");
-    // The store still has time to send its first heartbeat to this leader, so it has no liveness in the metrics,
-    // whatever the first API says. A change of the leader must not cause alarms.
+    // The store still has time to send its first heartbeat to this leader, so it has no liveness in the
+    // metrics, whatever the first API says. A change of the leader must not cause alarms.
     for kind in ["store_up_count", "store_disconnected_count", "store_down_count"] {
         let reported = format!("\npd_cluster_status{{type=\"{kind}\",engine=\"tikv\",store=\"1\"}} 1\n");
         assert!(!body.contains(&reported), "{kind}: {body}");

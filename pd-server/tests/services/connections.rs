@@ -8,8 +8,8 @@ use tokio::time::timeout;
 
 use crate::server::{Server, TIMEOUT};
 
-/// More connections than the server accepts. It accepts as many as half of its limit for file descriptors. The
-/// connections come from two client addresses, because one address gets at most three quarters of that.
+/// More connections than the server accepts. It accepts as many as half of its limit for file descriptors.
+/// The connections come from two client addresses, because one address gets at most three quarters of that.
 const SILENT: u8 = 110;
 const LIMITS: &str = "ulimit -n 200";
 

@@ -5,7 +5,8 @@ use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 
 use crate::server::Server;
 
-/// No file can be larger than 64 MiB (blocks of 512 bytes). A write beyond that fails, and does not kill the process.
+/// No file can be larger than 64 MiB (blocks of 512 bytes). A write beyond that fails, and does not kill the
+/// process.
 const LIMITS: &str = "trap '' XFSZ; ulimit -f 131072";
 const VALUE_BYTES: usize = 1 << 20;
 /// Several times the size limit of a file, in writes of 1 MiB.

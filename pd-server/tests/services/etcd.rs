@@ -1,4 +1,5 @@
-//! Tests clients that use PD as an etcd server. `tests/tests/interfaces/etcd_compare.rs` compares it with a real one.
+//! Tests clients that use PD as an etcd server. `tests/tests/interfaces/etcd_compare.rs` compares it with a
+//! real one.
 
 use std::time::Duration;
 
@@ -127,7 +128,7 @@ async fn any_member_responds_as_an_etcd() {
         let key = "/pd/cluster_id".into();
         let asked = RangeRequest { key, revision: header.revision, ..Default::default() };
         // A follower forwards the read while it lags, or has not heard from its leader lately.
-        let answers_itself = async {
+        let responses_itself = async {
             loop {
                 let response = range(&mut kv, asked.clone()).await.unwrap();
                 assert_eq!(response.count, 1);
@@ -136,7 +137,7 @@ async fn any_member_responds_as_an_etcd() {
                 }
             }
         };
-        timeout(TIMEOUT, answers_itself).await.expect("the member answers itself");
+        timeout(TIMEOUT, responses_itself).await.expect("the member responds itself");
     }
     ids.sort_unstable();
     ids.dedup();
@@ -182,7 +183,8 @@ async fn a_lease_ends_with_its_keys_and_pds_own_keys_are_rejected() {
     assert_eq!(kv.delete_range(all).await.unwrap_err().code(), Code::PermissionDenied);
 }
 
-/// The leader resolves a transaction that contains another one. Its condition and its read must see the same state.
+/// The leader resolves a transaction that contains another one. Its condition and its read must see the same
+/// state.
 #[tokio::test]
 async fn a_transaction_sees_one_safe_point_while_pd_moves_it() {
     let server = Server::start();
@@ -214,7 +216,7 @@ async fn a_transaction_sees_one_safe_point_while_pd_moves_it() {
         let mut response = kv.txn(txn).await.unwrap().into_inner();
         if response.succeeded {
             let last = response.responses.pop().and_then(|last| last.response);
-            let Some(Response::ResponseRange(found)) = last else { panic!("the answer has no range") };
+            let Some(Response::ResponseRange(found)) = last else { panic!("the response has no range") };
             assert_eq!(version(&found), seen, "the safe point moved within the transaction");
         }
     }
@@ -369,7 +371,8 @@ async fn locks_and_elections_have_one_owner() {
     }
 }
 
-/// If the revision rose in a later log entry, a failover in between would leave it below those of the lost group.
+/// If the revision rose in a later log entry, a failover in between would leave it below those of the lost
+/// group.
 #[tokio::test]
 async fn pd_recover_gets_its_cluster_id_at_a_revision_that_is_raised_already() {
     let server = Server::start();

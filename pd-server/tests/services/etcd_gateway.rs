@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use crate::etcd::put;
 use crate::server::{Deadline, Server, send};
 
-/// Posts a body with the content type of `curl -d`. Returns the status and the JSON, or the text if it is no JSON.
+/// Posts a body with the content type of `curl -d`. Returns the status and the JSON, or the text if it is no
+/// JSON.
 async fn post_with(server: &Server, path: &str, headers: &[(&str, &str)], body: &str) -> (u16, Value) {
     let headers = [&[("content-type", "application/x-www-form-urlencoded")][..], headers].concat();
     let response = send(&server.client, "POST", path, &headers, body.to_owned().into()).await;

@@ -17,7 +17,8 @@ fn change(kind: EventType, name: &str, payload: &str) -> GlobalConfigItem {
     GlobalConfigItem { kind: kind.into(), name: name.into(), payload, ..Default::default() }
 }
 
-/// Repeats a call that can be repeated, because a busy machine can delay heartbeats until another member is elected.
+/// Repeats a call that can be repeated, because a busy machine can delay heartbeats until another member is
+/// elected.
 async fn while_a_leader_is_elected<T>(
     mut call: impl AsyncFnMut() -> Result<tonic::Response<T>, tonic::Status>,
 ) -> Result<T, tonic::Status> {

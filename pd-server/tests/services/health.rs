@@ -13,7 +13,8 @@ use crate::boot::first_store;
 use crate::server::{TIMEOUT, send_json};
 use crate::skewed_group::SkewedGroup;
 
-/// Starts a group of one, and serves its HTTP API. Unlike with `server::run`, the test has access to the leader's session.
+/// Starts a group of one, and serves its HTTP API. Unlike with `server::run`, the test has access to the
+/// leader's session.
 async fn member() -> (SkewedGroup, AppState, String) {
     let group = SkewedGroup::start(&[0]).await;
     let (pd, stop) = (group.members[0].pd(), CancellationToken::new());
@@ -102,7 +103,8 @@ fn a_disk_that_hangs_delays_neither_health_status_nor_metrics() {
     runtime.unwrap().block_on(async {
         let (group, app, address) = member().await;
         let session = app.sessions.serve().await.unwrap();
-        // The route runs on the dashboard's runtime, whose threads this test cannot occupy, so it asks the monitor directly.
+        // The route runs on the dashboard's runtime, whose threads this test cannot occupy, so it asks the
+        // monitor directly.
         let bootstrapped = async || app.health_monitor.health().await.bootstrapped;
         let on_disk = async || {
             let scraped = request(&address, "/metrics").await.1;

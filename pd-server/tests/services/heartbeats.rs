@@ -181,7 +181,8 @@ async fn an_impossible_epoch_does_not_make_true_reports_stale() {
     wait_for_region(&mut pd, 7, 3).await;
 }
 
-/// One message can ask for keys in both halves of the split. It uses the same state of the Regions for all of them.
+/// One message can ask for keys in both halves of the split. It uses the same state of the Regions for all of
+/// them.
 #[tokio::test]
 async fn while_half_of_a_split_is_known_no_key_gets_a_region_that_lacks_it() {
     let server = Server::start();

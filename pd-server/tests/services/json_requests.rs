@@ -1,4 +1,5 @@
-//! Tests that the routes for rules, keyspaces and the configuration read their bodies and parameters as tikv/pd does.
+//! Tests that the routes for rules, keyspaces and the configuration read their bodies and parameters as
+//! tikv/pd does.
 
 use bytes::Bytes;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! Tests the largest requests that TiKV, TiDB and their tools send, and the log of requests that exceed a limit.
+//! Tests the largest requests that TiKV, TiDB and their tools send, and the log of requests that exceed a
+//! limit.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,8 @@ use crate::etcd::watch;
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
 use crate::server::{Deadline, Server, TIMEOUT};
 
-/// Number of tables in a large change of rules. Its request has more than 2 MiB, and it needs about ten log entries.
+/// Number of tables in a large change of rules. Its request has more than 2 MiB, and it needs about ten log
+/// entries.
 const TABLES: u64 = 600;
 /// TiDB's limit for the partitions of a table.
 const PARTITIONS: u64 = 8_192;
@@ -28,7 +30,8 @@ fn key(table: u64) -> String {
     format!("74{table:014x}ff0000000000000000f7")
 }
 
-/// A group with two rules for each table. A long constraint makes the change large without making the test slow.
+/// A group with two rules for each table. A long constraint makes the change large without making the test
+/// slow.
 fn bundles(followers: u64) -> Value {
     let constraints = json!([{"key": "zone", "op": "notIn", "values": vec!["z".repeat(60); 30]}]);
     let bundle = |table: u64| {
@@ -60,7 +63,8 @@ async fn followers(server: &Server) -> Option<u64> {
     Some(count)
 }
 
-/// Sends a change of rules to the leader, and kills the leader as soon as it has written the staged record with this name.
+/// Sends a change of rules to the leader, and kills the leader as soon as it has written the staged record
+/// with this name.
 async fn interrupt(servers: &mut [Server], keys: &Keys, change: &Value, record: &str) {
     let name = get(&servers[0], "/pd/api/v1/leader").await["name"].clone();
     let leader = servers.iter_mut().find(|server| name == server.name).unwrap();

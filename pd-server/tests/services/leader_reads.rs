@@ -11,8 +11,9 @@ use pd_member::pd::Pd;
 use crate::members::{TestGroup, leader};
 use crate::server::{Deadline, until};
 
-/// Makes the apply thread hang after the next write of a member record, until the result is dropped. It cannot report that
-/// change while the channel is borrowed. Tasks can then block on the channel too, so the hang has a time limit.
+/// Makes the apply thread hang after the next write of a member record, until the result is dropped. It
+/// cannot report that change while the channel is borrowed. Tasks can then block on the channel too, so the
+/// hang has a time limit.
 fn hang_after_member_record(pd: &Pd) -> mpsc::SyncSender<()> {
     let (changes, (hangs, held)) = (pd.kv.members_changed(), mpsc::sync_channel(0));
     std::thread::spawn(move || {

@@ -1,4 +1,5 @@
-//! Tests that the keys of a lease are deleted together, and that a lease which has lost keys never comes back.
+//! Tests that the keys of a lease are deleted together, and that a lease which has lost keys never comes
+//! back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +60,8 @@ async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
     let deleted = next(&mut first_key).await.events.remove(0).kv.unwrap();
     let marked = next(&mut record).await.events.remove(0).kv.unwrap();
     server.restart();
-    // The kill can come after the last entry. This shows that the lease has ended with the first one in any case.
+    // The kill can come after the last entry. This shows that the lease has ended with the first one in any
+    // case.
     assert_eq!((marked.mod_revision, marked.value), (deleted.mod_revision, "0".into()));
 
     let after = server.channel().await;

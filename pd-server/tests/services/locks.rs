@@ -1,4 +1,5 @@
-//! Tests calls of `Lock` and `Campaign` that are cancelled or repeated. A lock keeps its holder through all of them.
+//! Tests calls of `Lock` and `Campaign` that are cancelled or repeated. A lock keeps its holder through all
+//! of them.
 
 use std::time::{Duration, Instant};
 

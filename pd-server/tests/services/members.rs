@@ -1,5 +1,5 @@
-//! Tests with several members in one process, over real sockets and files. They cover how a group starts, serves, loses
-//! members and takes them back.
+//! Tests with several members in one process, over real sockets and files. They cover how a group starts,
+//! serves, loses members and takes them back.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -59,8 +59,8 @@ impl TestGroup {
         members.into_iter().map(Result::unwrap).collect()
     }
 
-    /// Starts a new member that joins the running `members`. It has a directory and URLs of its own, even if it reuses a
-    /// name.
+    /// Starts a new member that joins the running `members`. It has a directory and URLs of its own, even if
+    /// it reuses a name.
     async fn join(&mut self, name: &str, members: &[Pd]) -> Pd {
         let i = self.configs.len();
         let urls: Vec<_> = members.iter().map(|member| member.members.own().peer_urls[0].as_str()).collect();
@@ -75,7 +75,8 @@ impl TestGroup {
         self.start(i).await.unwrap()
     }
 
-    /// Gives a member another peer URL from its next start on, and no `initial-cluster` that could name the others.
+    /// Gives a member another peer URL from its next start on, and no `initial-cluster` that could name the
+    /// others.
     fn move_member(&mut self, i: usize) {
         self.configs[i].peer_urls = Some(free_url());
         self.configs[i].initial_cluster = None;
@@ -234,8 +235,8 @@ async fn three_members_find_each_other_and_outlive_their_leader() {
     let first_timestamp = members[first].tso.request(1).await.unwrap().timestamp;
     assert!(first_timestamp > Timestamp::default());
 
-    // The leader transfers leadership and stops. The next leader continues above all timestamps and IDs that it
-    // allocated.
+    // The leader transfers leadership and stops. The next leader continues above all timestamps and IDs that
+    // it allocated.
     let lost = members[first].leadership.lost(term);
     members[first].leadership.resign().await;
     lost.await;
@@ -290,8 +291,8 @@ async fn a_member_that_was_away_for_long_gets_a_snapshot() {
     drop(gone);
     let status = |leading: usize| members[leading].raft.status(PD_GROUP).unwrap().borrow().clone();
     let missing = status(leader(&members).await.0).last + 1;
-    // Write until the log no longer contains the entries that the member lacks. On a busy machine, the leader may
-    // change meanwhile.
+    // Write until the log no longer contains the entries that the member lacks. On a busy machine, the leader
+    // may change meanwhile.
     let kv = loop {
         let (leading, term) = leader(&members).await;
         let kv = &members[leading].kv;
@@ -320,8 +321,8 @@ async fn a_member_that_was_away_for_long_gets_a_snapshot() {
     }
 }
 
-/// A group of five in which only pd4 and pd5 run. They joined after pd3 had stopped, so pd3 knows no member that could
-/// bring it up to date.
+/// A group of five in which only pd4 and pd5 run. They joined after pd3 had stopped, so pd3 knows no member
+/// that could bring it up to date.
 async fn group_that_grew_without_pd3() -> (TestGroup, Vec<Pd>) {
     let mut group = TestGroup::new(3);
     let mut members = group.start_all().await;
@@ -425,8 +426,8 @@ async fn a_clock_far_ahead_gets_into_no_timestamp() {
     }
     drop(members);
 
-    // All members start again except the third, whose address accepts connections and never responds. The clock of the
-    // first one is an hour ahead.
+    // All members start again except the third, whose address accepts connections and never responds. The
+    // clock of the first one is an hour ahead.
     let address = group.configs[2].peer_urls.as_deref().unwrap().strip_prefix("http://").unwrap().to_owned();
     let begun = Instant::now();
     let _silent = loop {
@@ -458,7 +459,8 @@ async fn a_clock_far_ahead_gets_into_no_timestamp() {
     }
 }
 
-/// The next leader reads the stored time of a store's last heartbeat, and counts the store's silence from there.
+/// The next leader reads the stored time of a store's last heartbeat, and counts the store's silence from
+/// there.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_times_of_heartbeats_are_of_the_clock_that_timestamps_follow() {
     let group = TestGroup::new(1);
@@ -502,8 +504,8 @@ async fn the_times_of_heartbeats_are_of_the_clock_that_timestamps_follow() {
     }
 }
 
-/// The first release kept the stores of `evict-leader-scheduler` in the configuration, and the settings of all other schedulers
-/// in records of their own.
+/// The first release kept the stores of `evict-leader-scheduler` in the configuration, and the settings of
+/// all other schedulers in records of their own.
 #[tokio::test(flavor = "multi_thread")]
 async fn schedulers_of_the_first_release_keep_their_settings() {
     let group = TestGroup::new(1);
@@ -600,7 +602,8 @@ async fn a_refusal_leaves_only_from_a_leader() {
     assert_eq!(tokio::time::timeout(TIMEOUT, waits).await.expect("it waits on"), Err(NotLeader));
 }
 
-/// Transfers leadership from whichever member leads, until the last member leads and the former leader is a learner.
+/// Transfers leadership from whichever member leads, until the last member leads and the former leader is a
+/// learner.
 async fn swap_with_last(members: &[Pd], is_named: bool) {
     let (begun, last) = (Instant::now(), members.len() - 1);
     let to = is_named.then(|| members[last].members.own().id);
@@ -623,7 +626,8 @@ async fn swap_with_last(members: &[Pd], is_named: bool) {
     .await;
 }
 
-/// These are the steps of a rolling update of two members, and then those of moving a single member to another machine.
+/// These are the steps of a rolling update of two members, and then those of moving a single member to
+/// another machine.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_second_member_can_take_over_and_replace_the_first() {
     let mut group = TestGroup::new(1);

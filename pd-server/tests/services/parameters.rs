@@ -1,4 +1,5 @@
-//! Tests that the routes act on the parameters and fields that tikv/pd acts on, and reject those that it rejects.
+//! Tests that the routes act on the parameters and fields that tikv/pd acts on, and reject those that it
+//! rejects.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -7,8 +8,8 @@ use crate::boot::store;
 use crate::scatter::table;
 use crate::server::{Deadline, Server, send};
 
-/// The method and the path below `/pd/api/v1/`, the body, the status, and a part of the response. JSON is compared in its
-/// compact form.
+/// The method and the path below `/pd/api/v1/`, the body, the status, and a part of the response. JSON is
+/// compared in its compact form.
 type Case = (&'static str, &'static str, u16, &'static str);
 
 const STORES: &[Case] = &[
@@ -157,8 +158,8 @@ const MEMBERS: &[Case] = &[
     ("GET /pd/api/v2/readyz?verbose", "", 200, "[+]leader ok\n[+]member ok\nok\n"),
 ];
 
-/// Sends the requests in order to a cluster with the Regions 10 to 13 on the stores 1 to 3, and with the TiFlash store 4,
-/// which has never sent a heartbeat.
+/// Sends the requests in order to a cluster with the Regions 10 to 13 on the stores 1 to 3, and with the
+/// TiFlash store 4, which has never sent a heartbeat.
 #[tokio::test]
 async fn parameters_take_effect_or_are_rejected_as_in_tikv_pd() {
     let server = Server::start();

@@ -1,4 +1,5 @@
-//! Tests searches, counts and scans over more Regions than one page of the index or one part of a response holds.
+//! Tests searches, counts and scans over more Regions than one page of the index or one part of a response
+//! holds.
 
 use proto::{metapb, pdpb};
 use serde_json::{Value, json};

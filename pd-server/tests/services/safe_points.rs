@@ -174,8 +174,8 @@ async fn the_gc_safe_point_moves_forward_only_and_readers_learn_of_it() {
     assert_eq!(collect(&mut pd, 50).await.unwrap(), 100);
     assert_eq!(readable_from().await.unwrap(), "100");
 
-    // A transaction safe point that another client wrote stays if it is ahead. An invalid one gives an error that names
-    // its key.
+    // A transaction safe point that another client wrote stays if it is ahead. An invalid one gives an error
+    // that names its key.
     let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let write = |value: &'static str| PutRequest {
         key: TXN_SAFE_POINT.into(),
@@ -266,7 +266,8 @@ async fn a_barrier_holds_although_the_only_voter_that_its_leader_reached_was_beh
     group.stop().await;
 }
 
-/// Every call that moves a safe point, in an order in which each can succeed. The last three are for keyspace 1.
+/// Every call that moves a safe point, in an order in which each can succeed. The last three are for keyspace
+/// 1.
 const MOVES: [&str; 7] =
     ["gc_worker", "txn", "gc", "collect", "keyspace gc_worker", "keyspace txn", "keyspace collect"];
 

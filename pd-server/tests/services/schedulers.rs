@@ -1,4 +1,5 @@
-//! Tests that settings of schedulers and reports of stores reach the planner. The mock stores carry out no command.
+//! Tests that settings of schedulers and reports of stores reach the planner. The mock stores carry out no
+//! command.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -77,7 +78,8 @@ impl MockStores {
         }
     }
 
-    /// Sends heartbeats until the response of this route contains the text at least `count` times. Returns the response.
+    /// Sends heartbeats until the response of this route contains the text at least `count` times. Returns
+    /// the response.
     async fn report_until(&mut self, path: &str, text: &str, count: usize) -> String {
         let until = Instant::now() + TIMEOUT;
         loop {

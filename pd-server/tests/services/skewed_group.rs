@@ -34,8 +34,8 @@ pub fn free_url() -> String {
     format!("http://{}", free_address())
 }
 
-/// Starts a member whose clock is `skew_ms` ahead of the system's clock. It waits for the files and ports of a member that
-/// has just stopped, which releases them only when its last task has ended.
+/// Starts a member whose clock is `skew_ms` ahead of the system's clock. It waits for the files and ports of
+/// a member that has just stopped, which releases them only when its last task has ended.
 pub async fn start_member(flags: &Flags, skew_ms: i64) -> Result<Pd, StartError> {
     let deadline = Deadline::start();
     loop {
@@ -100,8 +100,8 @@ impl SkewedGroup {
         }
     }
 
-    /// Makes a member the leader, lets it serve clients, and connects to it. This member cannot be restarted afterwards,
-    /// because its services keep the data directory locked.
+    /// Makes a member the leader, lets it serve clients, and connects to it. This member cannot be restarted
+    /// afterwards, because its services keep the data directory locked.
     pub async fn lead(&self, index: usize) -> PdConnection {
         let member = &self.members[index];
         let deadline = Deadline::start();

@@ -22,7 +22,8 @@ async fn a_repeated_takeover_keeps_no_records_of_the_interrupted_one() {
     group.elect(0).await;
     let cluster_id = group.members[0].pd().cluster_id();
 
-    // An interrupted takeover has written some records, but not the cluster ID. One of them is then deleted in the source.
+    // An interrupted takeover has written some records, but not the cluster ID. One of them is then deleted
+    // in the source.
     let pd = group.members[0].pd();
     let interrupted = vec![Op::put("/tidb/deleted", "1"), Op::delete(keys::CLUSTER_ID)];
     pd.kv.writer(pd.leadership.term()).txn(Txn::of(interrupted)).await.unwrap();

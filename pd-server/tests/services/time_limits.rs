@@ -84,7 +84,8 @@ async fn the_times_of_a_range_job_follow_the_clocks_of_the_majority() {
     group.stop().await;
 }
 
-/// The first member has the system's clock, which is first behind the clocks of the majority and then ahead of them.
+/// The first member has the system's clock, which is first behind the clocks of the majority and then ahead
+/// of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_temporary_setting_follows_the_clocks_of_the_majority() {
     for (skew_ms, granting, next) in [(SKEW_MS, 0, 1), (-SKEW_MS, 1, 0)] {

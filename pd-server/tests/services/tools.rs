@@ -1,4 +1,5 @@
-//! Tests what TiDB and the tools around it read from PD: versions, resolved timestamps, store limits and member URLs.
+//! Tests what TiDB and the tools around it read from PD: versions, resolved timestamps, store limits and
+//! member URLs.
 
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{MemberListRequest, MemberUpdateRequest};

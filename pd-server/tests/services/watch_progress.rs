@@ -1,5 +1,5 @@
-//! Tests the progress responses of watches. etcd's client resumes a watch after the last revision that it was told, so a
-//! response that is too low makes it repeat events.
+//! Tests the progress responses of watches. etcd's client resumes a watch after the last revision that it was
+//! told, so a response that is too low makes it repeat events.
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_create_request::FilterType;
@@ -33,7 +33,8 @@ async fn progress_is_never_below_a_delivered_event() {
     let (own, other) = (server.channel().await, server.channel().await);
     let asked = WatchCreateRequest { key: "/p".into(), ..Default::default() };
     let (requests, mut responses) = watch_stream(own, asked.clone()).await;
-    // A member wakes all watches before it announces a revision, so many other watches prolong the time in between.
+    // A member wakes all watches before it announces a revision, so many other watches prolong the time in
+    // between.
     let filters = vec![FilterType::Noput.into()];
     let silent = WatchCreateRequest { range_end: "/q".into(), filters, ..asked };
     let (more, mut created) = watch_stream(other.clone(), silent.clone()).await;

@@ -1,4 +1,5 @@
-//! The membership in force on this member, the members that were removed for good, and the voters that do not count.
+//! The membership in force on this member, the members that were removed for good, and the voters that do not
+//! count.
 
 use proto::eraftpb::{ConfChangeV2, ConfState};
 use raft::{Raft, Storage};
@@ -45,14 +46,14 @@ impl ActiveMembership {
         self.lost.clear();
     }
 
-    /// Whether a change at this index is new. The apply thread may still report changes from before the latest
-    /// snapshot.
+    /// Whether a change at this index is new. The apply thread may still report changes from before the
+    /// latest snapshot.
     pub fn is_new(&self, index: u64) -> bool {
         index > self.restored_at
     }
 
-    /// Checks a change before raft-rs gets it, because raft-rs silently turns a change that it refuses into an empty
-    /// entry.
+    /// Checks a change before raft-rs gets it, because raft-rs silently turns a change that it refuses into
+    /// an empty entry.
     pub fn check(&self, change: &ConfChangeV2) -> Result<(), ProposeError> {
         let refused = |reason: &str| Err(ProposeError::Refused(reason.into()));
         match (membership::is_joint(&self.conf), change.changes.is_empty()) {
@@ -119,8 +120,8 @@ impl ActiveMembership {
         }
     }
 
-    /// The membership in which the lost voters do not count: they only learn. This member counts in any case, because
-    /// it may be a learner that is the only one left.
+    /// The membership in which the lost voters do not count: they only learn. This member counts in any case,
+    /// because it may be a learner that is the only one left.
     fn without_lost(&self) -> ConfState {
         if self.lost.is_empty() {
             return self.conf.clone();
@@ -141,8 +142,9 @@ impl ActiveMembership {
         self.is_taking_over = true;
     }
 
-    /// This leader has applied an entry of its own term. Returns whether it must leave a joint membership that it took
-    /// over (rule 13). The leader that entered it may be gone. Returns true at most once per term.
+    /// This leader has applied an entry of its own term. Returns whether it must leave a joint membership
+    /// that it took over (rule 13). The leader that entered it may be gone. Returns true at most once per
+    /// term.
     pub fn end_takeover(&mut self) -> bool {
         std::mem::take(&mut self.is_taking_over) && membership::is_joint(&self.conf)
     }

@@ -1,5 +1,5 @@
-//! Handles reports of the apply thread and the transport: applied entries, membership changes, snapshots, and a durable
-//! state. Once the state is durable, the log can be cut.
+//! Handles reports of the apply thread and the transport: applied entries, membership changes, snapshots, and
+//! a durable state. Once the state is durable, the log can be cut.
 
 use std::sync::atomic::Ordering;
 
@@ -13,8 +13,9 @@ use crate::inbox::AppliedReport;
 use crate::log::MadeSnapshot;
 
 impl Group {
-    /// Whether a report about applied entries must be handled before the next tick: for the first lease of a term, for
-    /// reads, or for entries that wait in the log. Groups without a lease have ticks that are too long to wait for.
+    /// Whether a report about applied entries must be handled before the next tick: for the first lease of a
+    /// term, for reads, or for entries that wait in the log. Groups without a lease have ticks that are too
+    /// long to wait for.
     pub fn awaits_apply(&self) -> bool {
         self.lease.is_none()
             || self.apply_queue.applied().1 != self.raw.raft.term
@@ -30,9 +31,10 @@ impl Group {
             {
                 self.enter_membership(change, env);
             }
-            self.proposals.answer_change(outcome);
+            self.proposals.response_change(outcome);
         }
-        // raft-rs counts entries before a stored snapshot as applied. Reports about such entries can still arrive.
+        // raft-rs counts entries before a stored snapshot as applied. Reports about such entries can still
+        // arrive.
         if report.index > self.raw.raft.raft_log.applied {
             self.raw.advance_apply_to(report.index);
         }
@@ -68,8 +70,8 @@ impl Group {
             lease.membership_changed();
         }
         if self.leads() && !self.raw.raft.promotable() {
-            // This leader was removed or demoted. raft-rs would go on leading, and would panic without a progress
-            // record of its own.
+            // This leader was removed or demoted. raft-rs would go on leading, and would panic without a
+            // progress record of its own.
             self.step_down();
         }
     }
@@ -93,8 +95,8 @@ impl Group {
         self.compaction.cut(index, oldest_snapshot, self.raw.mut_store(), env);
     }
 
-    /// The snapshot for other members is ready, or could not be made. If it is ready, the member that waits for it gets
-    /// it now. After a failure, a later message to that member requests another one.
+    /// The snapshot for other members is ready, or could not be made. If it is ready, the member that waits
+    /// for it gets it now. After a failure, a later message to that member requests another one.
     pub fn snapshot_made(&mut self, request: u64, made: Option<MadeSnapshot>, env: &Env) {
         if let Some(member) = self.outgoing_snapshot.made(self.raw.mut_store(), env.now, request, made)
             && self.leads()

@@ -1,4 +1,5 @@
-//! Committed entries on their way to the apply thread. While that thread is busy, further entries wait in the log.
+//! Committed entries on their way to the apply thread. While that thread is busy, further entries wait in the
+//! log.
 
 use std::ops::Range;
 
@@ -27,8 +28,8 @@ pub(super) struct ApplyQueue {
 }
 
 impl ApplyQueue {
-    /// `applied` is the position of the state machine. `queued` is higher if a received snapshot is still to be
-    /// installed.
+    /// `applied` is the position of the state machine. `queued` is higher if a received snapshot is still to
+    /// be installed.
     pub fn new(group: u64, applied: (u64, u64), queued: u64) -> Self {
         Self { group, applied, committed: queued, queued, queued_bytes: 0 }
     }
@@ -72,8 +73,8 @@ impl ApplyQueue {
         env.apply(Job::Entries { group: self.group, entries, waiters });
     }
 
-    /// raft-rs reports entries up to `last` as committed. Returns whether they go to the apply thread at once.
-    /// Otherwise, they are read back from the log later.
+    /// raft-rs reports entries up to `last` as committed. Returns whether they go to the apply thread at
+    /// once. Otherwise, they are read back from the log later.
     fn offer_committed(&mut self, last: u64) -> bool {
         let in_order = self.committed == self.queued;
         self.committed = last;

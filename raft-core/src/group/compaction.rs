@@ -1,5 +1,5 @@
-//! Decides when old entries are cut from a group's log, and up to where. The state machine must hold them durably
-//! first.
+//! Decides when old entries are cut from a group's log, and up to where. The state machine must hold them
+//! durably first.
 
 use proto::raftcore::LogStart;
 use raft::Storage as _;
@@ -40,22 +40,23 @@ impl Compaction {
         self.urgent = true;
     }
 
-    /// Asks the apply thread to make the state durable, if the log should be cut. `applied` is the last applied entry.
+    /// Asks the apply thread to make the state durable, if the log should be cut. `applied` is the last
+    /// applied entry.
     pub fn flush_if_due(&mut self, applied: u64, log: &GroupLog, env: &Env) {
         if self.begin_flush(applied, log.start().index) {
             env.apply(Job::Flush { group: self.group, index: applied });
         }
     }
 
-    /// Cuts the log. The state machine holds everything up to `index` durably. `snapshot` is the index of the oldest
-    /// snapshot on its way to a member.
+    /// Cuts the log. The state machine holds everything up to `index` durably. `snapshot` is the index of the
+    /// oldest snapshot on its way to a member.
     pub fn cut(&mut self, index: u64, snapshot: Option<u64>, log: &mut GroupLog, env: &mut Env) {
         let Cut { upto, urgent } = self.flushed(index, snapshot);
         if upto <= log.start().index {
             return;
         }
-        // The term comes from the stored log. In raft-rs's own view a snapshot that is not stored yet may have replaced
-        // it.
+        // The term comes from the stored log. In raft-rs's own view a snapshot that is not stored yet may
+        // have replaced it.
         let Ok(term) = log.term(upto) else { return };
         let start = LogStart { index: upto, term };
         env.batch.cut(self.group, start);
@@ -66,8 +67,8 @@ impl Compaction {
         log.cut(start);
     }
 
-    /// Whether the state machine must be made durable now, so that the log can be cut. `applied` is its last applied
-    /// entry. The log begins after `start`.
+    /// Whether the state machine must be made durable now, so that the log can be cut. `applied` is its last
+    /// applied entry. The log begins after `start`.
     fn begin_flush(&mut self, applied: u64, start: u64) -> bool {
         let is_due = self.urgent || applied.saturating_sub(start) >= 2 * self.keep.max(1);
         let begins = is_due && !self.flushing;

@@ -1,12 +1,15 @@
-//! The election timeout of this member (rule 9), and the promise to its leader that follows from it (rule 1, item 3).
+//! The election timeout of this member (rule 9), and the promise to its leader that follows from it (rule 1,
+//! item 3).
 //!
-//! raft-rs has a fixed number of ticks, which is the shortest timeout. For a longer one, only some ticks count.
+//! raft-rs has a fixed number of ticks, which is the shortest timeout. For a longer one, only some ticks
+//! count.
 
 use std::time::Duration;
 
 use crate::{BootTime, Delay, DelayKind, Timing};
 
-/// The longest timeout that a member chooses by itself, and its longest promise. A restart costs this much time.
+/// The longest timeout that a member chooses by itself, and its longest promise. A restart costs this much
+/// time.
 const LONGEST: Duration = Duration::from_secs(3);
 /// The lease must last for a round trip, and for the retransmission of a lost packet.
 const ROUND_TRIPS: u32 = 4;

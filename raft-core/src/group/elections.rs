@@ -4,17 +4,17 @@
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, Raft, StateRole, Storage};
 
-/// A member with more committed entries to apply than this applies them before it campaigns (rule 13). raft-rs reads
-/// all of them when it campaigns.
+/// A member with more committed entries to apply than this applies them before it campaigns (rule 13).
+/// raft-rs reads all of them when it campaigns.
 const MAX_UNAPPLIED_TO_CAMPAIGN: u64 = 4_096;
 
 pub(super) fn is_campaign_cheap<T: Storage>(raft: &Raft<T>) -> bool {
     raft.raft_log.committed.saturating_sub(raft.raft_log.applied) <= MAX_UNAPPLIED_TO_CAMPAIGN
 }
 
-/// Number of election timeouts by which a stalled member delays its campaign (rule 2). It must campaign in the end,
-/// because it may have an entry that the other running voters lack, and then only it can win. As leader, it sends them
-/// that entry and transfers leadership.
+/// Number of election timeouts by which a stalled member delays its campaign (rule 2). It must campaign in
+/// the end, because it may have an entry that the other running voters lack, and then only it can win. As
+/// leader, it sends them that entry and transfers leadership.
 const STALLED_DELAY: usize = 3;
 
 /// Whether a stalled member has left the election to the others for long enough.
@@ -22,16 +22,16 @@ pub(super) fn is_last_resort<T: Storage>(raft: &Raft<T>) -> bool {
     raft.election_elapsed >= STALLED_DELAY * raft.election_timeout() + raft.randomized_election_timeout()
 }
 
-/// Replaces the tick of raft-rs on a member that must not campaign. The time since the leader's last message must go on
-/// counting, because raft-rs ignores all vote requests while it believes in a leader. Returns whether the member has
-/// just given up on its leader.
+/// Replaces the tick of raft-rs on a member that must not campaign. The time since the leader's last message
+/// must go on counting, because raft-rs ignores all vote requests while it believes in a leader. Returns
+/// whether the member has just given up on its leader.
 pub(super) fn tick_without_campaign<T: Storage>(raft: &mut Raft<T>) -> bool {
     raft.election_elapsed += 1;
     raft.pass_election_timeout() && std::mem::replace(&mut raft.leader_id, INVALID_ID) != INVALID_ID
 }
 
-/// Whether this member holds a pre-vote, and the message is that of a rival with a newer log, or with an equal log and a
-/// higher ID.
+/// Whether this member holds a pre-vote, and the message is that of a rival with a newer log, or with an
+/// equal log and a higher ID.
 pub(super) fn is_outranked<T: Storage>(raft: &Raft<T>, m: &Message) -> bool {
     raft.state == StateRole::PreCandidate
         && m.get_msg_type() == MessageType::MsgRequestPreVote
@@ -47,16 +47,16 @@ pub(super) fn tick_heartbeats_only<T: Storage>(raft: &mut Raft<T>) -> bool {
     has_changed
 }
 
-/// Whether the leader may still trust the lease that this follower has granted: less than an election timeout has
-/// passed since its last message. raft-rs refuses vote requests for the same time.
+/// Whether the leader may still trust the lease that this follower has granted: less than an election timeout
+/// has passed since its last message. raft-rs refuses vote requests for the same time.
 pub(super) fn has_granted_lease<T: Storage>(raft: &Raft<T>) -> bool {
     raft.state == StateRole::Follower
         && raft.leader_id != INVALID_ID
         && raft.election_elapsed < raft.election_timeout()
 }
 
-/// Like [`has_granted_lease`], also for leases from before a restart. Whether there are any is unknown while the member
-/// `listens`. But if it was the last leader, it has voted for itself, and does not have to wait.
+/// Like [`has_granted_lease`], also for leases from before a restart. Whether there are any is unknown while
+/// the member `listens`. But if it was the last leader, it has voted for itself, and does not have to wait.
 pub(super) fn may_have_granted_lease<T: Storage>(raft: &Raft<T>, listens: bool) -> bool {
     has_granted_lease(raft) || listens && raft.vote != raft.id
 }

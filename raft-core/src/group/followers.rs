@@ -1,5 +1,6 @@
-//! The leader's records of the other members, in addition to their progress in raft-rs: when they last responded,
-//! whether they still accept entries, and whether their disk is full or their state machine is stalled.
+//! The leader's records of the other members, in addition to their progress in raft-rs: when they last
+//! responded, whether they still accept entries, and whether their disk is full or their state machine is
+//! stalled.
 
 use std::time::Duration;
 
@@ -36,8 +37,8 @@ impl Followers {
         self.set_members(members, now);
     }
 
-    /// Keeps records for these members only. The silence of a new member counts from now on, not from the boot of the
-    /// machine. Otherwise, a peer that was just added would be reported as down.
+    /// Keeps records for these members only. The silence of a new member counts from now on, not from the
+    /// boot of the machine. Otherwise, a peer that was just added would be reported as down.
     pub fn set_members(&mut self, members: impl Iterator<Item = u64>, now: BootTime) {
         let mut before = std::mem::take(&mut self.0);
         self.0 = members
@@ -107,19 +108,22 @@ impl Followers {
         self.0.iter().filter(|follower| follower.stalled).map(|follower| follower.id).collect()
     }
 
-    /// Whether this leader has found that a member lost entries. The member's responses do not count any more.
+    /// Whether this leader has found that a member lost entries. The member's responses do not count any
+    /// more.
     pub fn has_lost_entries(&self, id: u64) -> bool {
         self.get(id).is_some_and(|follower| follower.acknowledgements.lost().is_some())
     }
 
-    /// Index of the last entry that a member has acknowledged in this term. The member may have lost it since.
+    /// Index of the last entry that a member has acknowledged in this term. The member may have lost it
+    /// since.
     pub fn counts_on(&self, id: u64, members: &ProgressTracker) -> u64 {
         let lost = self.get(id).and_then(|follower| follower.acknowledgements.lost());
         members.get(id).map_or(0, |p| p.matched).max(lost.unwrap_or(0))
     }
 
-    /// A member has accepted or rejected entries. Returns whether this is the first proof that it has lost entries. The
-    /// leader then counts no entry as stored there, so that it cannot commit an entry that only a minority has.
+    /// A member has accepted or rejected entries. Returns whether this is the first proof that it has lost
+    /// entries. The leader then counts no entry as stored there, so that it cannot commit an entry that only
+    /// a minority has.
     pub fn proves_loss(&mut self, response: &Message, echo_ns: u64, members: &mut ProgressTracker) -> bool {
         let from = response.from;
         let (Some(follower), Some(progress)) = (self.get_mut(from), members.get_mut(from)) else {
@@ -137,9 +141,9 @@ impl Followers {
         is_lost
     }
 
-    /// Returns the members that have accepted their snapshot, or have had enough time for it. raft-rs itself goes on
-    /// with a member when it acknowledges the snapshot, but that response may be lost. The responses to heartbeats also
-    /// show the member's commit.
+    /// Returns the members that have accepted their snapshot, or have had enough time for it. raft-rs itself
+    /// goes on with a member when it acknowledges the snapshot, but that response may be lost. The responses
+    /// to heartbeats also show the member's commit.
     pub fn end_deliveries(&mut self, members: &ProgressTracker, tick: u64) -> Vec<u64> {
         let has_taken = |id| members.get(id).is_none_or(|p| p.committed_index >= p.pending_snapshot);
         let mut ended = Vec::new();
@@ -185,7 +189,8 @@ impl Follower {
         Duration::from_nanos(now.0.saturating_sub(self.received_at.0))
     }
 
-    /// When this leader sent the latest message that the member has answered. The member was alive after that.
+    /// When this leader sent the latest message that the member has responded to. The member was alive after
+    /// that.
     pub fn answered(&self) -> BootTime {
         self.answered
     }
@@ -269,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_answered_message_counts_and_none_from_the_future() {
+    fn the_latest_acknowledged_message_counts_and_none_from_the_future() {
         let mut follower = Follower::new(2, at(1_000));
         for sent_at in [1_100, 1_050, 9_000] {
             follower.responded(at(sent_at), at(1_200));

@@ -1,9 +1,10 @@
-//! Decides when a leader appends the proposals that wait. Those of one batch share a sync on each member and one exchange
-//! of messages, which cost about as much as ten small entries.
+//! Decides when a leader appends the proposals that wait. Those of one batch share a sync on each member and
+//! one exchange of messages, which cost about as much as ten small entries.
 //!
-//! A leader collects proposals while its last batch is not committed. Then it goes on until as many wait as there were
-//! writers during that batch, because most writers come back with their next proposal. This takes at most twice as long as
-//! the commit did. So a single writer never waits for others, and no proposal waits longer than a tick.
+//! A leader collects proposals while its last batch is not committed. Then it goes on until as many wait as
+//! there were writers during that batch, because most writers come back with their next proposal. This takes
+//! at most twice as long as the commit did. So a single writer never waits for others, and no proposal waits
+//! longer than a tick.
 
 use std::time::Duration;
 
@@ -43,7 +44,8 @@ impl GroupCommit {
         Self::Committing { last_index, proposals, since: now, until: now + tick }
     }
 
-    /// Returns `None` if the proposals that are `waiting` must be appended now. `committed` is the commit index.
+    /// Returns `None` if the proposals that are `waiting` must be appended now. `committed` is the commit
+    /// index.
     pub fn collecting(&mut self, committed: u64, waiting: usize, now: BootTime) -> Option<Collecting> {
         if let Self::Committing { last_index, proposals, since, until } = *self
             && committed >= last_index

@@ -1,10 +1,10 @@
-//! The latest time of the leader's clock that a follower knows. The follower echoes it in its responses (rule 1, item
-//! 3).
+//! The latest time of the leader's clock that a follower knows. The follower echoes it in its responses (rule
+//! 1, item 3).
 
 use std::time::Duration;
 
-/// The latest send time among the messages that this member has received from the leader of a term. The time is by the
-/// leader's own clock.
+/// The latest send time among the messages that this member has received from the leader of a term. The time
+/// is by the leader's own clock.
 #[derive(Debug, Default)]
 pub(super) struct LeaderClock {
     term: u64,
@@ -15,8 +15,8 @@ pub(super) struct LeaderClock {
 }
 
 impl LeaderClock {
-    /// raft-rs has accepted an append, heartbeat or snapshot from the leader of its term. Messages may arrive out of
-    /// order.
+    /// raft-rs has accepted an append, heartbeat or snapshot from the leader of its term. Messages may arrive
+    /// out of order.
     pub fn received(&mut self, term: u64, leader: u64, sent_at_ns: u64, promise: Duration) {
         if (self.term, self.leader) != (term, leader) || self.sent_at_ns < sent_at_ns {
             *self = Self { term, leader, sent_at_ns, promise };

@@ -1,5 +1,5 @@
-//! The lease of this member (rule 1). The Raft thread computes it, and any thread can read it through the published
-//! [`Lease`]. An event that ends the lease also ends the published one at once.
+//! The lease of this member (rule 1). The Raft thread computes it, and any thread can read it through the
+//! published [`Lease`]. An event that ends the lease also ends the published one at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,9 @@ use proto::eraftpb::ConfState;
 use crate::lease_calculator::LeaseCalculator;
 use crate::{BootTime, Lease};
 
-/// A leader steps down once its echoes have been too old for this many election timeouts in a row (rule 2). One that
-/// has a lease now and then stays, because it still serves, and an election on slow disks or links may take long.
+/// A leader steps down once its echoes have been too old for this many election timeouts in a row (rule 2).
+/// One that has a lease now and then stays, because it still serves, and an election on slow disks or links
+/// may take long.
 const LATE_ELECTION_TIMEOUTS_MAX: u32 = 5;
 
 /// The lease that this member holds while it leads.
@@ -92,15 +93,16 @@ impl LeaderLease {
         self.calculator.writes_due().filter(|due| *due <= now)
     }
 
-    /// Counts a tick of the leader. Returns whether it must step down, because its round trips outlast its lease.
+    /// Counts a tick of the leader. Returns whether it must step down, because its round trips outlast its
+    /// lease.
     pub fn tick(&mut self, me: u64, conf: &ConfState, slack: Duration, now: BootTime) -> bool {
         let is_late = self.calculator.is_out_of_reach(me, conf, now);
         self.late = if is_late { self.late + self.tick } else { Duration::ZERO };
         self.late >= self.late_max + slack
     }
 
-    /// Publishes the lease as of now. `leads` says whether this member is the leader. If the lease holds again after a
-    /// lapse, returns when it had ended.
+    /// Publishes the lease as of now. `leads` says whether this member is the leader. If the lease holds
+    /// again after a lapse, returns when it had ended.
     pub fn renew(&mut self, leads: bool, me: u64, conf: &ConfState, now: BootTime) -> Option<BootTime> {
         let lease = if leads { self.calculator.lease(me, conf, now) } else { None };
         match lease {

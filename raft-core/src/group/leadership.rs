@@ -19,8 +19,8 @@ impl Group {
         let raft = &self.raw.raft;
         // raft-rs panics when a sole voter wins before its log is stored.
         let is_ready = raft.promotable() && is_campaign_cheap(raft) && raft.snap().is_none();
-        // A sole voter needs no other vote. So only this check keeps it from leading beside a leader that has not
-        // applied its own removal yet.
+        // A sole voter needs no other vote. So only this check keeps it from leading beside a leader that has
+        // not applied its own removal yet.
         let must_wait = self.lease.is_some() && may_have_granted_lease(raft, self.listening.is_some());
         if is_ready && !must_wait && !self.lost_entries && !self.leads() {
             // This fails only if the log cannot be read, and raft-rs panics in that case.
@@ -76,8 +76,9 @@ impl Group {
         self.raw.raft.become_follower(term, raft::INVALID_ID);
     }
 
-    /// Called on each tick of a leader. raft-rs keeps a leader as long as responses arrive, however old they are, but
-    /// one without a lease serves nothing. A transfer would need the same slow links, so the others elect a leader.
+    /// Called on each tick of a leader. raft-rs keeps a leader as long as responses arrive, however old they
+    /// are, but one without a lease serves nothing. A transfer would need the same slow links, so the others
+    /// elect a leader.
     pub(super) fn step_down_if_out_of_reach(&mut self, env: &Env) {
         let slack = self.timeout.timing(env.now).slack();
         if self
@@ -128,8 +129,9 @@ impl Group {
         }
     }
 
-    /// If this leader's disk is full or its state machine is stalled, transfers leadership to a voter that is fitter.
-    /// Without such a voter the leader stays, because equally unfit members would only pass leadership back and forth.
+    /// If this leader's disk is full or its state machine is stalled, transfers leadership to a voter that is
+    /// fitter. Without such a voter the leader stays, because equally unfit members would only pass
+    /// leadership back and forth.
     pub(super) fn resign_if_unfit(&mut self, env: &Env) {
         let own = own_fitness(env);
         let message = match own {

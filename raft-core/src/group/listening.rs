@@ -1,9 +1,9 @@
 //! After a restart, a member first only listens: it does not vote and does not campaign.
 //!
-//! There are two reasons. A leader may still rely on a lease that the member granted before the restart (rule 1, item
-//! 8). And if the member has lost entries, its leader must be able to show it before the member's vote counts (rule 3).
-//! So the member announces its start to the other voters. A leader answers with a heartbeat at once, whatever state its
-//! connections are in.
+//! There are two reasons. A leader may still rely on a lease that the member granted before the restart (rule
+//! 1, item 8). And if the member has lost entries, its leader must be able to show it before the member's
+//! vote counts (rule 3). So the member announces its start to the other voters. A leader responds with a
+//! heartbeat at once, whatever state its connections are in.
 
 use std::time::Duration;
 
@@ -14,17 +14,18 @@ use raft::{Raft, Storage};
 use crate::BootTime;
 use crate::lease_calculator::wait_for;
 
-/// Longest time for which a member listens, in shortest election timeouts. A member listens this long if it receives nothing
-/// from a leader and some voter has not reported that it knows no leader. There may be a leader that only this member
-/// cannot reach yet. So the time is longer than connecting takes (1 s). If a whole group restarts and one member is
-/// missing, the others wait this long.
+/// Longest time for which a member listens, in shortest election timeouts. A member listens this long if it
+/// receives nothing from a leader and some voter has not reported that it knows no leader. There may be a
+/// leader that only this member cannot reach yet. So the time is longer than connecting takes (1 s). If a
+/// whole group restarts and one member is missing, the others wait this long.
 const LONGEST: u32 = 4;
 
 /// This member has restarted and only listens.
 #[derive(Debug)]
 pub(super) struct Listening {
     started: BootTime,
-    /// The member listens at least until then. After that, each lease that it granted before its start has ended.
+    /// The member listens at least until then. After that, each lease that it granted before its start has
+    /// ended.
     shortest: BootTime,
     longest: BootTime,
     /// The member has received a message from a leader since its start.
@@ -34,7 +35,8 @@ pub(super) struct Listening {
 }
 
 impl Listening {
-    /// `promise` is the longest that the member may have given. It is longer than `election_timeout` on a slow network.
+    /// `promise` is the longest that the member may have given. It is longer than `election_timeout` on a
+    /// slow network.
     pub fn begin(now: BootTime, election_timeout: Duration, promise: Duration) -> Self {
         Self {
             started: now,
@@ -61,13 +63,13 @@ impl Listening {
             || now < self.longest && !self.has_leader && !other_voters.all(|id| self.leaderless.contains(&id))
     }
 
-    /// Whether the member must go on announcing its start. It does so until it has a leader, and for as long as it
-    /// would drop MsgTimeoutNow. Its leader, or the next one, may have missed the first announcement.
+    /// Whether the member must go on announcing its start. It does so until it has a leader, and for as long
+    /// as it would drop MsgTimeoutNow. Its leader, or the next one, may have missed the first announcement.
     pub fn must_announce(&self, now: BootTime) -> bool {
         now < self.shortest || !self.has_leader
     }
 
-    /// A voter has answered the announcement of the start at `started_ns`. It knows no leader.
+    /// A voter has responded to the announcement of the start at `started_ns`. It knows no leader.
     pub fn voter_is_leaderless(&mut self, voter: u64, started_ns: u64) {
         if self.started.0 == started_ns && !self.leaderless.contains(&voter) {
             self.leaderless.push(voter);
@@ -75,8 +77,8 @@ impl Listening {
     }
 }
 
-/// Starts that other voters have announced. Each member keeps them, because it could become leader. A leader must not
-/// transfer leadership to a member that drops MsgTimeoutNow.
+/// Starts that other voters have announced. Each member keeps them, because it could become leader. A leader
+/// must not transfer leadership to a member that drops MsgTimeoutNow.
 #[derive(Debug, Default)]
 pub(super) struct RecentStarts(Vec<RecentStart>);
 
@@ -112,8 +114,8 @@ impl RecentStarts {
     }
 }
 
-/// An envelope for information that raft-rs has no message for. Its message has a type that raft-rs accepts from no
-/// other member.
+/// An envelope for information that raft-rs has no message for. Its message has a type that raft-rs accepts
+/// from no other member.
 pub(super) fn announcement<T: Storage>(group: u64, raft: &Raft<T>, to: u64) -> Envelope {
     let msg_type = MessageType::MsgHup as i32;
     let message = Message { msg_type, from: raft.id, to, term: raft.term, ..Message::default() };
@@ -151,7 +153,7 @@ mod tests {
         assert!(!goes_on(&listening, 2_212), "4 election timeouts are the limit");
         listening.voter_is_leaderless(2, listening.started_ns());
         listening.voter_is_leaderless(3, 7);
-        assert!(goes_on(&listening, 1_400), "member 3 has answered an earlier start");
+        assert!(goes_on(&listening, 1_400), "member 3 has responded to an earlier start");
         listening.voter_is_leaderless(3, listening.started_ns());
         assert!(goes_on(&listening, 1_302), "what it granted before may still be relied on");
         assert!(!goes_on(&listening, 1_303));

@@ -1,5 +1,5 @@
-//! Detection of lost entries (rule 3). Either a member finds that its log lacks entries that it has acknowledged, or
-//! its leader finds it.
+//! Detection of lost entries (rule 3). Either a member finds that its log lacks entries that it has
+//! acknowledged, or its leader finds it.
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, INVALID_INDEX, Raft, Storage};
@@ -12,15 +12,15 @@ pub(super) struct Acknowledgements {
 }
 
 impl Acknowledgements {
-    /// The member has acknowledged entries. It answered a message that this leader sent at `echo`.
+    /// The member has acknowledged entries. It responded to a message that this leader sent at `echo`.
     pub fn accepted(&mut self, echo: u64) {
         self.echo = self.echo.max(echo);
     }
 
-    /// The member rejects entries up to `matched`, which it had acknowledged. Returns whether this is the first proof
-    /// that it has lost them.
+    /// The member rejects entries up to `matched`, which it had acknowledged. Returns whether this is the
+    /// first proof that it has lost them.
     ///
-    /// A rejection that was only delayed proves nothing. So it must answer a later message than the last
+    /// A rejection that was only delayed proves nothing. So it must respond to a later message than the last
     /// acknowledgement did.
     pub fn rejected(&mut self, matched: u64, echo: u64) -> bool {
         let shows_loss = echo > self.echo && self.lost.is_none();
@@ -41,11 +41,11 @@ pub(super) fn rejects_matched(m: &Message, matched: u64) -> bool {
     m.reject && m.request_snapshot == INVALID_INDEX && m.reject_hint < matched
 }
 
-/// Checks whether a message shows that this member has lost entries: its leader counts on more entries than the log
-/// holds. If so, returns the last entry that the leader counts on.
+/// Checks whether a message shows that this member has lost entries: its leader counts on more entries than
+/// the log holds. If so, returns the last entry that the leader counts on.
 ///
-/// `counts_on` comes with the message. The leader also counts on all entries up to the commit index of a heartbeat.
-/// raft-rs would panic if the log ended before that index.
+/// `counts_on` comes with the message. The leader also counts on all entries up to the commit index of a
+/// heartbeat. raft-rs would panic if the log ended before that index.
 pub(super) fn shows_loss<T: Storage>(raft: &Raft<T>, m: &Message, counts_on: u64) -> Option<u64> {
     let counts_on = match m.get_msg_type() {
         MessageType::MsgHeartbeat => counts_on.max(m.commit),
@@ -62,7 +62,7 @@ mod tests {
     use raft::storage::MemStorage;
 
     #[test]
-    fn a_rejection_shows_a_loss_only_if_it_answers_a_later_message_than_the_last_acknowledgement() {
+    fn a_rejection_shows_a_loss_only_if_it_responds_to_a_later_message_than_the_last_acknowledgement() {
         let mut acknowledgements = Acknowledgements::default();
         acknowledgements.accepted(20);
         acknowledgements.accepted(10);

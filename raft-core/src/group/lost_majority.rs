@@ -1,12 +1,12 @@
 //! Leads a group whose majority of voters is lost for good.
 //!
-//! The lost voters do not count for elections and commits any more, until the group's own log demotes or removes them.
-//! Only this member knows that, only in memory, and only while it leads or campaigns. The other members vote and
-//! acknowledge as always.
+//! The lost voters do not count for elections and commits any more, until the group's own log demotes or
+//! removes them. Only this member knows that, only in memory, and only while it leads or campaigns. The other
+//! members vote and acknowledge as always.
 //!
-//! Each member that is left may be needed, also one that has lost entries (rule 3). Its silence protects acknowledged
-//! entries, but unsafe recovery gives up those that only lost voters had. So such a member takes part again when it has
-//! to lead, or when the next leader asks for its vote.
+//! Each member that is left may be needed, also one that has lost entries (rule 3). Its silence protects
+//! acknowledged entries, but unsafe recovery gives up those that only lost voters had. So such a member takes
+//! part again when it has to lead, or when the next leader asks for its vote.
 
 use super::Group;
 use crate::SurvivorState;

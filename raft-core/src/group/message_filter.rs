@@ -28,7 +28,8 @@ impl<T: Storage> MessageFilter<'_, T> {
             return Err("it names no sender or no term");
         }
         match m.get_msg_type() {
-            // Rule 4: proposals are never forwarded. Reads and transfers are requested by the leader's own process.
+            // Rule 4: proposals are never forwarded. Reads and transfers are requested by the leader's own
+            // process.
             MessageType::MsgPropose
             | MessageType::MsgReadIndex
             | MessageType::MsgReadIndexResp
@@ -38,16 +39,16 @@ impl<T: Storage> MessageFilter<'_, T> {
             | MessageType::MsgUnreachable
             | MessageType::MsgSnapStatus
             | MessageType::MsgCheckQuorum => Err("it is not for the network"),
-            // Rule 1, item 8: a leader may still trust a lease that this member granted before its restart. On
-            // MsgTimeoutNow, this member would vote for itself.
+            // Rule 1, item 8: a leader may still trust a lease that this member granted before its restart.
+            // On MsgTimeoutNow, this member would vote for itself.
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote | MessageType::MsgTimeoutNow
                 if self.listens =>
             {
                 Err("a member does not vote right after a start")
             }
-            // Rule 1, item 3: raft-rs would forget the leader and vote for the next candidate, while the leader still
-            // trusts its lease. A follower does not need the response. It learns the term from its next leader, or from
-            // a response after this time.
+            // Rule 1, item 3: raft-rs would forget the leader and vote for the next candidate, while the
+            // leader still trusts its lease. A follower does not need the response. It learns the term from
+            // its next leader, or from a response after this time.
             MessageType::MsgAppendResponse
             | MessageType::MsgHeartbeatResponse
             | MessageType::MsgRequestVoteResponse
@@ -60,7 +61,8 @@ impl<T: Storage> MessageFilter<'_, T> {
             MessageType::MsgTimeoutNow if !self.is_campaign_cheap => {
                 Err("too many entries are not applied yet")
             }
-            // Rule 2: the leader has not learned of the stall yet, or is of a version that ignores the report.
+            // Rule 2: the leader has not learned of the stall yet, or is of a version that ignores the
+            // report.
             MessageType::MsgTimeoutNow if self.is_stalled => Err("the state machine is stalled"),
             MessageType::MsgSnapshot if !self.has_file => Err("a snapshot comes with a file"),
             MessageType::MsgAppend if !has_consecutive_entries(m) => Err("its entries are not consecutive"),

@@ -1,6 +1,6 @@
-//! One group's member on the Raft thread. [`Group`] has raft-rs's `RawNode` and the steps that the driver calls. All
-//! further state is in one struct for each duty. They get the state of raft-rs as an argument, so that each of them can
-//! be tested without a group.
+//! One group's member on the Raft thread. [`Group`] has raft-rs's `RawNode` and the steps that the driver
+//! calls. All further state is in one struct for each duty. They get the state of raft-rs as an argument, so
+//! that each of them can be tested without a group.
 //!
 //! | duty | struct |
 //! |---|---|
@@ -10,17 +10,18 @@
 //! | the election timeout, and the promise to the leader | [`ElectionTimeout`], [`RoundTrips`] |
 //! | transfers of leadership | [`LeadershipTransfer`] |
 //! | what a leader knows about its followers | [`Followers`] |
-//! | proposals and reads that are not answered yet | [`PendingProposals`], [`PendingReads`] |
+//! | proposals and reads that are not served yet | [`PendingProposals`], [`PendingReads`] |
 //! | the time at which proposals are appended | [`GroupCommit`] |
 //! | committed entries on their way to the state machine | [`ApplyQueue`] |
 //! | log compaction | [`Compaction`] |
 //! | the membership in force | [`ActiveMembership`] |
 //! | the snapshot for other members | [`OutgoingSnapshot`] |
 //!
-//! The steps of [`Group`] are in `stepping` (messages in), `ready` (the seven steps), `proposals` (proposals and
-//! reads), `applied` (reports of the apply thread), `leadership` (campaigns and transfers), `lost_majority` (a leader
-//! without a majority), `timing` (ticks), `pings` (round trips) and `waiting` (heartbeats during a write).
-//! `message_filter`, `elections` and `loss` have the conditions under which raft-rs gets a message or campaigns.
+//! The steps of [`Group`] are in `stepping` (messages in), `ready` (the seven steps), `proposals` (proposals
+//! and reads), `applied` (reports of the apply thread), `leadership` (campaigns and transfers),
+//! `lost_majority` (a leader without a majority), `timing` (ticks), `pings` (round trips) and `waiting`
+//! (heartbeats during a write). `message_filter`, `elections` and `loss` have the conditions under which
+//! raft-rs gets a message or campaigns.
 
 mod active_membership;
 mod applied;
@@ -85,8 +86,8 @@ pub(crate) use stepping::Stepped;
 use transfer::LeadershipTransfer;
 pub(crate) use waiting::is_sign_of_life;
 
-/// Limit for entries that a leader has appended and that are not committed yet, in bytes. Beyond it, proposals are
-/// refused as busy.
+/// Limit for entries that a leader has appended and that are not committed yet, in bytes. Beyond it,
+/// proposals are refused as busy.
 const MAX_UNCOMMITTED_BYTES: u64 = 64 << 20;
 /// Limit for the committed entries in one Ready, in bytes.
 const MAX_COMMITTED_BYTES_PER_READY: u64 = 16 << 20;
@@ -166,8 +167,8 @@ impl Group {
             max_inflight_msgs: config.max_inflight_msgs,
             check_quorum: true,
             pre_vote: true,
-            // Elections ignore priorities, because an unfit voter with a high priority would block every election. An
-            // unfit leader transfers leadership instead (rule 2).
+            // Elections ignore priorities, because an unfit voter with a high priority would block every
+            // election. An unfit leader transfers leadership instead (rule 2).
             priority: 0,
             // The lease reads of raft-rs are not safe, because raft-rs has no clock (rule 1).
             read_only_option: ReadOnlyOption::Safe,
@@ -245,7 +246,7 @@ impl Group {
         self.membership.set_removed(ids);
     }
 
-    /// Ends the group. All callers that wait get an answer.
+    /// Ends the group. All callers that wait get a response.
     pub fn end(&mut self) {
         self.proposals.end();
         self.reads.fail(&ProposeError::NoGroup);
@@ -279,7 +280,7 @@ impl Group {
         ProposeError::NotLeader { leader: self.raw.raft.leader_id }
     }
 
-    /// Ends the round: lets other threads see the lease and the status, and answers reads.
+    /// Ends the round: lets other threads see the lease and the status, and responds to reads.
     pub fn end_round(&mut self, env: &Env) {
         self.notice_role(env);
         self.timeout.written();
@@ -297,8 +298,8 @@ impl Group {
         }
     }
 
-    /// Publishes the status. Watchers do not wake up if only times have changed. In a group with a lease, new indexes
-    /// wake them only after the next tick, because each write moves the indexes several times.
+    /// Publishes the status. Watchers do not wake up if only times have changed. In a group with a lease, new
+    /// indexes wake them only after the next tick, because each write moves the indexes several times.
     fn publish(&mut self, env: &Env) {
         if self.leads() {
             let raft = &self.raw.raft;

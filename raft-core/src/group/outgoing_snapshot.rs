@@ -1,5 +1,5 @@
-//! The snapshot for other members. It is made on request, kept for 60 s, and then removed. Its state is in the group's
-//! log, because raft-rs requests snapshots there.
+//! The snapshot for other members. It is made on request, kept for 60 s, and then removed. Its state is in
+//! the group's log, because raft-rs requests snapshots there.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,13 +9,14 @@ use crate::log::{GroupLog, MadeSnapshot, SnapshotSlot};
 
 /// A snapshot is removed this long after it was made.
 const KEPT: Duration = Duration::from_secs(60);
-/// If a snapshot could not be made, mostly because the disk is full, the next attempt begins this long after it.
+/// If a snapshot could not be made, mostly because the disk is full, the next attempt begins this long after
+/// it.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct OutgoingSnapshot {
-    /// Number of the latest request to the apply thread. It is random, so that it differs from the requests of a
-    /// destroyed group with the same ID.
+    /// Number of the latest request to the apply thread. It is random, so that it differs from the requests
+    /// of a destroyed group with the same ID.
     request: u64,
     /// No request is made before this time.
     retry_at: Option<BootTime>,
@@ -36,11 +37,11 @@ impl OutgoingSnapshot {
         Some(self.request)
     }
 
-    /// The snapshot for this request is ready, or could not be made. Returns the member that waits for it and can get
-    /// it now.
+    /// The snapshot for this request is ready, or could not be made. Returns the member that waits for it and
+    /// can get it now.
     ///
-    /// The answer to an earlier request is refused. The writer may have read a state that a received snapshot was just
-    /// replacing, or that was removed with a destroyed group.
+    /// The response to an earlier request is refused. The writer may have read a state that a received
+    /// snapshot was just replacing, or that was removed with a destroyed group.
     pub fn made(
         &mut self,
         log: &mut GroupLog,
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_to_another_request_is_refused_with_its_file() {
+    fn the_response_to_another_request_is_refused_with_its_file() {
         let (dir, mut log) = wanted();
         let mut outgoing = OutgoingSnapshot::default();
         let request = outgoing.request(&mut log, BootTime(0)).unwrap();

@@ -1,4 +1,5 @@
-//! Proposals from their arrival until they are handed to the apply thread, and the callers that wait for them.
+//! Proposals from their arrival until they are handed to the apply thread, and the callers that wait for
+//! them.
 
 use std::collections::VecDeque;
 
@@ -13,20 +14,20 @@ use crate::apply::Waiter;
 use crate::inbox::{ChangeOutcome, Payload, Proposal, Reply};
 use crate::{Applied, Busy, ProposeError, membership};
 
-/// Largest size of an entry, in bytes. A larger one would delay the heartbeats behind it, and the transport refuses
-/// messages with several of them.
+/// Largest size of an entry, in bytes. A larger one would delay the heartbeats behind it, and the transport
+/// refuses messages with several of them.
 const MAX_ENTRY_BYTES: usize = 16 << 20;
-/// Limit for entries that are appended and not applied yet. Beyond it, the state machine cannot keep up, and further
-/// proposals are refused as busy.
+/// Limit for entries that are appended and not applied yet. Beyond it, the state machine cannot keep up, and
+/// further proposals are refused as busy.
 const MAX_UNAPPLIED: u64 = 65_536;
 
 #[derive(Default)]
 pub(super) struct PendingProposals {
     incoming: Vec<Proposal>,
-    /// Callers that wait for appended data, ordered by index. The apply thread answers them.
+    /// Callers that wait for appended data, ordered by index. The apply thread responds to them.
     entries: VecDeque<Waiter>,
-    /// Callers that wait for appended membership changes. The Raft thread answers them once the new membership is in
-    /// force.
+    /// Callers that wait for appended membership changes. The Raft thread responds to them once the new
+    /// membership is in force.
     changes: Vec<Waiter>,
 }
 
@@ -40,8 +41,8 @@ impl PendingProposals {
         self.incoming.len()
     }
 
-    /// Appends the proposals that wait, in as few messages as their sizes allow, or refuses them. The state machine
-    /// has applied the entries up to `applied`. Returns whether there are new entries.
+    /// Appends the proposals that wait, in as few messages as their sizes allow, or refuses them. The state
+    /// machine has applied the entries up to `applied`. Returns whether there are new entries.
     pub fn append<T: Storage>(
         &mut self,
         raft: &mut Raft<T>,
@@ -99,9 +100,10 @@ impl PendingProposals {
         self.entries.drain(..count).collect()
     }
 
-    /// The state machine has accepted or refused a membership change. If it accepted the change, the new membership is
-    /// in force. Answers the caller that waits for it, or for an earlier change that was overwritten.
-    pub fn answer_change(&mut self, outcome: ChangeOutcome) {
+    /// The state machine has accepted or refused a membership change. If it accepted the change, the new
+    /// membership is in force. Responds to the caller that waits for it, or for an earlier change that was
+    /// overwritten.
+    pub fn response_change(&mut self, outcome: ChangeOutcome) {
         let ChangeOutcome { index, term, accepted, output } = outcome;
         let Some(at) = self.changes.iter().position(|waiter| waiter.index <= index) else { return };
         let waiter = self.changes.swap_remove(at);
@@ -118,18 +120,18 @@ impl PendingProposals {
 
     /// This member lost leadership. Nobody knows whether the appended entries will be committed.
     pub fn leadership_lost(&mut self) {
-        self.answer_appended(&ProposeError::Unknown);
+        self.response_appended(&ProposeError::Unknown);
     }
 
-    /// Answers all callers, because the group ends.
+    /// Responds to all callers, because the group ends.
     pub fn end(&mut self) {
-        self.answer_appended(&ProposeError::NoGroup);
+        self.response_appended(&ProposeError::NoGroup);
         for proposal in self.incoming.drain(..) {
             refuse(proposal.reply, ProposeError::NoGroup);
         }
     }
 
-    fn answer_appended(&mut self, error: &ProposeError) {
+    fn response_appended(&mut self, error: &ProposeError) {
         for waiter in self.entries.drain(..).chain(self.changes.drain(..)) {
             refuse(waiter.reply, error.clone());
         }
@@ -185,7 +187,8 @@ fn check<T: Storage>(
     }
 }
 
-/// Appends a membership change. A change without content leaves a joint membership. Returns whether it was appended.
+/// Appends a membership change. A change without content leaves a joint membership. Returns whether it was
+/// appended.
 pub(super) fn append_change<T: Storage>(
     change: ConfChangeV2,
     raft: &mut Raft<T>,
@@ -201,8 +204,8 @@ pub(super) fn append_change<T: Storage>(
     appended
 }
 
-/// Gives entries to raft-rs. This happens only on a leader, so that nothing is forwarded (rule 4). Returns whether the
-/// entries were appended.
+/// Gives entries to raft-rs. This happens only on a leader, so that nothing is forwarded (rule 4). Returns
+/// whether the entries were appended.
 pub(super) fn append<T: Storage>(entries: Vec<Entry>, raft: &mut Raft<T>) -> bool {
     let mut message = Message::default();
     message.set_msg_type(MessageType::MsgPropose);
@@ -271,7 +274,7 @@ mod tests {
         let positions = |waiters: Vec<Waiter>| waiters.iter().map(|w| (w.index, w.term)).collect::<Vec<_>>();
         assert_eq!(positions(pending.take_waiters(1)), []);
         assert_eq!(positions(pending.take_waiters(2)), [(2, 1)]);
-        assert_eq!(positions(pending.take_waiters(9)), [(3, 1)], "the change is answered by the Raft thread");
+        assert_eq!(positions(pending.take_waiters(9)), [(3, 1)], "the change is served by the Raft thread");
     }
 
     #[test]
@@ -279,7 +282,7 @@ mod tests {
         let result = |index, is_accepted: bool, output: &'static str| {
             let (mut pending, mut outcomes) = pending();
             let accepted = is_accepted.then(ConfChangeV2::default);
-            pending.answer_change(ChangeOutcome { index, term: 1, accepted, output: output.into() });
+            pending.response_change(ChangeOutcome { index, term: 1, accepted, output: output.into() });
             outcomes[2].try_recv().ok()
         };
         let refused = |reason: &str| Some(Err(ProposeError::Refused(reason.into())));
@@ -347,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn all_callers_are_answered_when_the_group_ends() {
+    fn all_callers_are_served_when_the_group_ends() {
         let (mut pending, outcomes) = pending();
         pending.end();
         assert_eq!(errors(outcomes), vec![Some(ProposeError::NoGroup); 4]);

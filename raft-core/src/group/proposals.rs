@@ -15,8 +15,8 @@ impl Group {
         self.reads.push(done);
     }
 
-    /// Appends the proposals that wait, unless it is better to collect more of them. If this leader collects, the driver
-    /// must visit it again in time.
+    /// Appends the proposals that wait, unless it is better to collect more of them. If this leader collects,
+    /// the driver must visit it again in time.
     pub fn append_proposals(&mut self, env: &Env) -> Option<Collecting> {
         if let Some(collecting) = self.collecting(env) {
             return Some(collecting);
@@ -31,8 +31,9 @@ impl Group {
         self.collecting(env)
     }
 
-    /// Only a leader with a lease collects proposals. The groups of a store already share their syncs with each other. A
-    /// sole voter commits within the round, and the proposals that arrive during its sync form the next batch.
+    /// Only a leader with a lease collects proposals. The groups of a store already share their syncs with
+    /// each other. A sole voter commits within the round, and the proposals that arrive during its sync form
+    /// the next batch.
     fn collecting(&mut self, env: &Env) -> Option<Collecting> {
         if self.lease.is_none() || !self.leads() || self.membership.is_sole_voter() {
             return None;
@@ -55,8 +56,8 @@ impl Group {
         if !self.leads() {
             self.reads.fail(&self.not_leader());
         } else if self.raw.raft.commit_to_current_term() {
-            // Before an entry of this term is committed, raft-rs silently drops such requests. So the reads wait for
-            // that commit.
+            // Before an entry of this term is committed, raft-rs silently drops such requests. So the reads
+            // wait for that commit.
             self.raw.read_index(self.reads.request());
         }
     }

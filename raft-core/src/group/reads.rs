@@ -1,4 +1,5 @@
-//! ReadIndex requests. They wait until leadership is confirmed, and then until the state machine has caught up.
+//! ReadIndex requests. They wait until leadership is confirmed, and then until the state machine has caught
+//! up.
 
 use crate::inbox::Done;
 use crate::{Busy, ProposeError};
@@ -18,7 +19,7 @@ pub(super) struct PendingReads {
 
 struct Request {
     context: u64,
-    /// Commit index that must be applied before the answer. Known once leadership is confirmed.
+    /// Commit index that must be applied before the response. Known once leadership is confirmed.
     index: Option<u64>,
     reads: Vec<Done>,
 }
@@ -65,7 +66,7 @@ impl PendingReads {
         }
     }
 
-    /// Answers the reads whose index the state machine has applied.
+    /// Responds to the reads whose index the state machine has applied.
     pub fn applied(&mut self, applied: u64) {
         let is_ready = |request: &mut Request| request.index.is_some_and(|index| index <= applied);
         for request in self.requested.extract_if(.., is_ready) {
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_is_answered_once_it_is_confirmed_and_its_index_is_applied() {
+    fn a_read_is_served_once_it_is_confirmed_and_its_index_is_applied() {
         let mut reads = PendingReads::new();
         let mut first = push(&mut reads);
         let first_context = reads.request();
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_beyond_the_limit_are_refused_until_others_are_answered() {
+    fn reads_beyond_the_limit_are_refused_until_others_are_served() {
         let mut reads = PendingReads::new();
         let _waiting: Vec<Outcome> = (0..MAX_WAITING).map(|_| push(&mut reads)).collect();
         let context = reads.request();

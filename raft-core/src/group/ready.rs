@@ -1,5 +1,5 @@
-//! The Ready loop in its seven steps. Steps 1 to 4 run for all groups and gather the writes of the round. Then one
-//! write with one sync stores them. Steps 5 to 7 follow for each group.
+//! The Ready loop in its seven steps. Steps 1 to 4 run for all groups and gather the writes of the round.
+//! Then one write with one sync stores them. Steps 5 to 7 follow for each group.
 
 use prost::Message as _;
 use proto::raftcore::{Envelope, LogStart, Origin, SnapshotDescriptor};
@@ -67,10 +67,10 @@ impl Group {
         }
     }
 
-    /// Stores that a membership change is committed. This member must know the commit, even after a power cut, before
-    /// any member acts on the change. Otherwise, it could come back under the old membership and need the vote of a
-    /// removed member, which never votes again. So the commit is synced, and it is announced only in step 5. Such
-    /// changes are rare, so the extra sync does not matter.
+    /// Stores that a membership change is committed. This member must know the commit, even after a power
+    /// cut, before any member acts on the change. Otherwise, it could come back under the old membership and
+    /// need the vote of a removed member, which never votes again. So the commit is synced, and it is
+    /// announced only in step 5. Such changes are rare, so the extra sync does not matter.
     fn persist_commit(&self, env: &mut Env) {
         env.batch.hard_state(self.id, &self.raw.raft.hard_state());
         env.batch.must_sync();
@@ -82,8 +82,9 @@ impl Group {
         self.send(messages, env);
     }
 
-    /// Step 3: store a snapshot. The log starts again after it. The origin record in the log names the file, so that
-    /// the state machine gets it even if the process ends before. The apply thread installs it in step 6.
+    /// Step 3: store a snapshot. The log starts again after it. The origin record in the log names the file,
+    /// so that the state machine gets it even if the process ends before. The apply thread installs it in
+    /// step 6.
     fn store_snapshot(&mut self, ready: &Ready, env: &mut Env) -> Option<Install> {
         let snapshot = ready.snapshot();
         if snapshot.is_empty() {
@@ -99,8 +100,8 @@ impl Group {
         };
         env.batch.begin(self.id, start, &self.raw.raft.hard_state(), Some(&origin));
         if self.lost_entries {
-            // The loss was found in this same round, after raft-rs accepted the snapshot. `begin` has just removed the
-            // record of the loss.
+            // The loss was found in this same round, after raft-rs accepted the snapshot. `begin` has just
+            // removed the record of the loss.
             env.batch.lost(self.id);
         }
         let conf_state = metadata.conf_state.unwrap_or_default();
@@ -116,8 +117,8 @@ impl Group {
         entries
     }
 
-    /// Step 5: send the messages that must wait for the write. They come from followers, from candidates, and from a
-    /// leader that announces a membership change.
+    /// Step 5: send the messages that must wait for the write. They come from followers, from candidates, and
+    /// from a leader that announces a membership change.
     fn send_after_persisting(&mut self, ready: &mut Ready, env: &Env) {
         self.send_as_leader(ready, env);
         let messages = ready.take_persisted_messages();
@@ -153,14 +154,14 @@ impl Group {
         let restored = (!snapshot.is_empty()).then(|| snapshot.get_metadata().index);
         let mut light = self.raw.advance_append(ready);
         if let Some(index) = restored {
-            // The snapshot replaces the entries up to this index, so raft-rs may count them as applied. It must do so,
-            // because it reads all entries that are not applied before it campaigns. Reads still wait for the state
-            // machine (`ApplyQueue::applied`).
+            // The snapshot replaces the entries up to this index, so raft-rs may count them as applied. It
+            // must do so, because it reads all entries that are not applied before it campaigns. Reads still
+            // wait for the state machine (`ApplyQueue::applied`).
             self.raw.advance_apply_to(index);
         }
         if light.commit_index().is_some() {
-            // raft-rs counts this commit as stored from now on, and does not report it again. It is stored with the
-            // next write.
+            // raft-rs counts this commit as stored from now on, and does not report it again. It is stored
+            // with the next write.
             env.batch.hard_state(self.id, &self.raw.raft.hard_state());
         }
         if may_change_members(light.committed_entries(), self.raw.raft.raft_log.committed) {
@@ -175,7 +176,7 @@ impl Group {
 
     /// Puts messages into envelopes and sends them.
     fn send(&mut self, messages: Vec<Message>, env: &Env) {
-        // After a loss, this member sends nothing, not even answers to earlier messages of the same round.
+        // After a loss, this member sends nothing, not even responses to earlier messages of the same round.
         if messages.is_empty() || self.lost_entries {
             return;
         }
@@ -242,15 +243,15 @@ impl Group {
                 }
                 env.transport.send_snapshot(envelope, file);
             }
-            // The snapshot was replaced in the meantime. raft-rs must not be stepped within a Ready, so it gets the
-            // failure in the next round.
+            // The snapshot was replaced in the meantime. raft-rs must not be stepped within a Ready, so it
+            // gets the failure in the next round.
             None => env.inbox.push_control(Control::SnapshotSent { group: self.id, to, ok: false }),
         }
     }
 }
 
-/// Whether committed entries may change the membership. Messages announce the whole commit, but a Ready may contain
-/// only a part of it. The rest is not searched and counts as a membership change.
+/// Whether committed entries may change the membership. Messages announce the whole commit, but a Ready may
+/// contain only a part of it. The rest is not searched and counts as a membership change.
 fn may_change_members(committed: &[Entry], commit: u64) -> bool {
     committed.last().is_some_and(|last| last.index < commit)
         || committed.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)

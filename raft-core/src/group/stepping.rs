@@ -47,7 +47,7 @@ impl Group {
             self.note_ping(from, &envelope, env);
             return Stepped::Done;
         }
-        // The sender answers such an announcement of this member: it knows no leader.
+        // The sender responds to such an announcement of this member: it knows no leader.
         if envelope.answers_ns != 0 {
             let is_voter = self.membership.other_voters().any(|id| id == from);
             if let Some(listening) = self.listening.as_mut().filter(|_| is_voter) {
@@ -85,8 +85,9 @@ impl Group {
             self.published.transferred_term.store(term + 1, Ordering::Relaxed);
         }
         if is_without_entries && self.raw.raft.msgs.len() > unsent {
-            // After each commit, the leader sends an append without entries. Its answer would cost a quarter of all messages.
-            self.raw.raft.msgs.pop_if(|answer| is_known(answer, term, envelope.counts_on));
+            // After each commit, the leader sends an append without entries. Its response would cost a
+            // quarter of all messages.
+            self.raw.raft.msgs.pop_if(|response| is_known(response, term, envelope.counts_on));
         }
         if let Some(snapshot) = self.raw.snap()
             && before != Some(snapshot.get_metadata().index)
@@ -108,8 +109,8 @@ impl Group {
         }
     }
 
-    /// Another member has started and does not vote yet. A leader answers with a heartbeat, so that the member finds
-    /// it. A member that knows no leader reports that.
+    /// Another member has started and does not vote yet. A leader responds with a heartbeat, so that the
+    /// member finds it. A member that knows no leader reports that.
     fn start_announced(&mut self, from: u64, envelope: &Envelope, env: &Env) {
         let started_ns = envelope.started_ns;
         env.transport.renew(self.id, from, started_ns);
@@ -128,9 +129,10 @@ impl Group {
         }
     }
 
-    /// This member has lost entries (rule 3). From now on it stays silent. With its vote, a member could be elected
-    /// that lacks entries which this one has acknowledged, and would overwrite them. Sending the entries again does not
-    /// help, because this member may also have forgotten votes. The log records the loss, so that it outlasts restarts.
+    /// This member has lost entries (rule 3). From now on it stays silent. With its vote, a member could be
+    /// elected that lacks entries which this one has acknowledged, and would overwrite them. Sending the
+    /// entries again does not help, because this member may also have forgotten votes. The log records the
+    /// loss, so that it outlasts restarts.
     fn entries_lost(&mut self, m: &Message, counts_on: u64, env: &mut Env) {
         let (group, id) = (self.id, self.config.id);
         let last = self.raw.raft.raft_log.last_index();
@@ -144,7 +146,8 @@ impl Group {
         );
         self.lost_entries = true;
         env.batch.lost(self.id);
-        // The member adopts the leader's term. If unsafe recovery makes it leader, it needs a higher term than that.
+        // The member adopts the leader's term. If unsafe recovery makes it leader, it needs a higher term
+        // than that.
         self.raw.raft.become_follower(m.term, INVALID_ID);
     }
 
@@ -208,12 +211,12 @@ impl Group {
     }
 }
 
-/// Whether an answer only acknowledges entries that the leader of `term` already `counts_on`.
-fn is_known(answer: &Message, term: u64, counts_on: u64) -> bool {
-    answer.get_msg_type() == MessageType::MsgAppendResponse
-        && !answer.reject
-        && answer.term == term
-        && (1..=counts_on).contains(&answer.index)
+/// Whether a response only acknowledges entries that the leader of `term` already `counts_on`.
+fn is_known(response: &Message, term: u64, counts_on: u64) -> bool {
+    response.get_msg_type() == MessageType::MsgAppendResponse
+        && !response.reject
+        && response.term == term
+        && (1..=counts_on).contains(&response.index)
 }
 
 /// The data of an accepted message that is recorded about its sender.

@@ -12,8 +12,8 @@ use super::pending_proposals::append;
 use crate::convert;
 use crate::env::Env;
 
-/// Interval, in ticks, at which a leader publishes how long its members have been silent. It also checks then whether
-/// it is still fit to lead.
+/// Interval, in ticks, at which a leader publishes how long its members have been silent. It also checks then
+/// whether it is still fit to lead.
 pub(super) const SILENCES_EVERY: u64 = 10;
 
 impl Group {
@@ -76,15 +76,17 @@ impl Group {
         due
     }
 
-    /// Ticks raft-rs, but holds back a campaign that this member must not begin. Returns whether anything has changed.
+    /// Ticks raft-rs, but holds back a campaign that this member must not begin. Returns whether anything has
+    /// changed.
     fn tick_raft(&mut self, env: &Env) -> bool {
         let counts = self.timeout.counts_tick();
         if self.leads() {
             return if counts { self.raw.tick() } else { tick_heartbeats_only(&mut self.raw.raft) };
         }
         let raft = &mut self.raw.raft;
-        // While this member listens or has promised, it must not vote or campaign, which raft-rs does from `election_tick`
-        // on. Its random election timeout continues afterwards, so that not all members campaign at once.
+        // While this member listens or has promised, it must not vote or campaign, which raft-rs does from
+        // `election_tick` on. Its random election timeout continues afterwards, so that not all members
+        // campaign at once.
         let is_bound = self.listening.is_some() || self.lease.is_some() && self.timeout.has_promised(env.now);
         if !counts || is_bound && raft.election_elapsed + 1 >= self.config.election_tick {
             return false;
@@ -95,8 +97,8 @@ impl Group {
         self.raw.tick()
     }
 
-    /// Starts to listen after a restart. The first announcement is sent before any response. So a leader that has a
-    /// response knows that this member does not accept leadership yet.
+    /// Starts to listen after a restart. The first announcement is sent before any response. So a leader that
+    /// has a response knows that this member does not accept leadership yet.
     pub(super) fn listen(&mut self, env: &Env) {
         self.listening =
             Some(Listening::begin(env.now, self.config.election_timeout(env.tick), self.timeout.stored()));

@@ -1,13 +1,13 @@
 //! Transfers of leadership (rule 11).
 //!
-//! The transferee must be a voter that has sent something within 100 ms and has answered a message sent since the
-//! transfer began. It must have the whole log, and must not be listening after a start. Only one transfer runs at a
-//! time, and a pause of one election timeout follows. Otherwise, transfers to alternating members would keep an
-//! isolated leader in office for ever.
+//! The transferee must be a voter that has sent something within 100 ms and has responded to a message sent
+//! since the transfer began. It must have the whole log, and must not be listening after a start. Only one
+//! transfer runs at a time, and a pause of one election timeout follows. Otherwise, transfers to alternating
+//! members would keep an isolated leader in office for ever.
 //!
-//! A leader whose state machine is stalled transfers leadership by itself (rule 2), because its Raft thread still sends
-//! heartbeats and no other member would campaign. So does a leader whose disk is full, because sooner or later its state
-//! machine waits for room.
+//! A leader whose state machine is stalled transfers leadership by itself (rule 2), because its Raft thread
+//! still sends heartbeats and no other member would campaign. So does a leader whose disk is full, because
+//! sooner or later its state machine waits for room.
 
 use std::time::Duration;
 
@@ -16,14 +16,16 @@ use crate::{BootTime, Busy, ProposeError};
 
 /// The transferee must have sent something within this time.
 const MAX_SILENCE: Duration = Duration::from_millis(100);
-/// Longest time for which an accepted transfer waits until the transferee has answered and has all entries. Proposals
-/// are refused during this time.
+/// Longest time for which an accepted transfer waits until the transferee has responded and has all entries.
+/// Proposals are refused during this time.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// Number of entries that a transferee may lack when an unfit leader resigns. Proposals are refused until it has them.
+/// Number of entries that a transferee may lack when an unfit leader resigns. Proposals are refused until it
+/// has them.
 const MAX_LAG: u64 = 100;
 
-/// A stalled member puts this into the `priority` field of its responses to the leader. raft-rs reads that field only
-/// in vote requests, so the report does not affect elections, and versions that do not know it ignore it.
+/// A stalled member puts this into the `priority` field of its responses to the leader. raft-rs reads that
+/// field only in vote requests, so the report does not affect elections, and versions that do not know it
+/// ignore it.
 pub(super) const STALLED_PRIORITY: i64 = -1;
 
 /// How well a member can lead, from worst to best.
@@ -52,8 +54,8 @@ pub(super) struct LeadershipTransfer {
     election_timeout: Duration,
     /// Added to each wait for the transferee, on a slow network.
     slack: Duration,
-    /// Longest silence of a transferee when a transfer begins: two heartbeat intervals and [`MAX_SILENCE`]. A member
-    /// that is silent for longer will not answer in time, so no caller has to wait for it.
+    /// Longest silence of a transferee when a transfer begins: two heartbeat intervals and [`MAX_SILENCE`]. A
+    /// member that is silent for longer will not respond in time, so no caller has to wait for it.
     max_silence_at_start: Duration,
     pending: Option<Pending>,
     /// No transfer begins before this time.
@@ -86,7 +88,7 @@ pub(super) struct Transferee {
     pub fitness: Fitness,
     pub matched: u64,
     pub silence: Duration,
-    /// When the leader sent the latest message that the member has answered.
+    /// When the leader sent the latest message that the member has responded to.
     pub answered: BootTime,
 }
 
@@ -143,8 +145,8 @@ impl LeadershipTransfer {
         if to.silence > self.max_silence_at_start { Err(is_silent(to)) } else { Ok(()) }
     }
 
-    /// The member to which an unfit leader transfers leadership: of those that can take it over now, the fittest, and
-    /// then the one with the newest entries.
+    /// The member to which an unfit leader transfers leadership: of those that can take it over now, the
+    /// fittest, and then the one with the newest entries.
     pub fn choose(
         &self,
         others: impl Iterator<Item = Transferee>,
@@ -156,9 +158,9 @@ impl LeadershipTransfer {
         able.max_by_key(|to| (to.fitness, to.matched, to.id)).map(|to| to.id)
     }
 
-    /// Begins a transfer that [`LeadershipTransfer::check`] allows. The caller must send heartbeats now. Only a
-    /// response to them shows that the transferee is alive. It may have ended since its last message, and peers of a
-    /// Region send only one per second.
+    /// Begins a transfer that [`LeadershipTransfer::check`] allows. The caller must send heartbeats now. Only
+    /// a response to them shows that the transferee is alive. It may have ended since its last message, and
+    /// peers of a Region send only one per second.
     pub fn begin(&mut self, to: u64, done: Done, now: BootTime) {
         self.pending = Some(Pending { to, stage: Stage::Preparing { since: now }, done });
     }
@@ -217,14 +219,14 @@ impl LeadershipTransfer {
         if to.fitness == Fitness::Stalled {
             return Err(is_stalled(to));
         }
-        let has_answered = to.answered >= since;
-        if has_answered && to.matched == position.last_index && to.silence <= MAX_SILENCE {
+        let has_responded = to.answered >= since;
+        if has_responded && to.matched == position.last_index && to.silence <= MAX_SILENCE {
             return Ok(true);
         }
-        let wait = if has_answered { MAX_WAIT } else { MAX_WAIT.min(self.max_silence_at_start) };
+        let wait = if has_responded { MAX_WAIT } else { MAX_WAIT.min(self.max_silence_at_start) };
         if now < since + wait + self.slack {
             Ok(false)
-        } else if has_answered && to.matched < position.last_index {
+        } else if has_responded && to.matched < position.last_index {
             let (id, matched, last) = (to.id, to.matched, position.last_index);
             Err(ProposeError::Refused(format!("{id} has entries up to {matched} of {last}")))
         } else {
@@ -273,8 +275,8 @@ impl LeadershipTransfer {
 }
 
 impl Transferee {
-    /// Whether a leader whose fitness is `own` gains by a transfer to this member. If the member has not responded in
-    /// this term, the leader does not know its fitness.
+    /// Whether a leader whose fitness is `own` gains by a transfer to this member. If the member has not
+    /// responded in this term, the leader does not know its fitness.
     fn can_relieve(&self, own: Fitness, last_index: u64) -> bool {
         self.matched > 0 && self.matched + MAX_LAG >= last_index && self.fitness > own
     }
@@ -307,7 +309,7 @@ mod tests {
     }
 
     /// A voter that has all entries and has responded to a message sent at this time.
-    fn voter(answered_ms: u64) -> Transferee {
+    fn voter(responded_ms: u64) -> Transferee {
         Transferee {
             id: 2,
             is_voter: true,
@@ -315,11 +317,12 @@ mod tests {
             fitness: Fitness::Fit,
             matched: 9,
             silence: Duration::ZERO,
-            answered: at(answered_ms),
+            answered: at(responded_ms),
         }
     }
 
-    /// A transfer to member 2 began at 1,000 ms. The election timeout is 300 ms, a heartbeat is due every 50 ms.
+    /// A transfer to member 2 began at 1,000 ms. The election timeout is 300 ms, a heartbeat is due every 50
+    /// ms.
     fn begun() -> (LeadershipTransfer, Outcome) {
         let mut transfer = LeadershipTransfer::new(Duration::from_millis(10), 30, 5);
         let (done, outcome) = oneshot::channel();

@@ -1,7 +1,7 @@
 //! What a member of a group with a lease does while its log is being written (rule 2).
 //!
-//! raft-rs is in the middle of a Ready, so it must get no message and no tick. The member only keeps the lease alive, with
-//! heartbeats and responses that say nothing about the log.
+//! raft-rs is in the middle of a Ready, so it must get no message and no tick. The member only keeps the
+//! lease alive, with heartbeats and responses that say nothing about the log.
 
 use std::time::Duration;
 
@@ -27,7 +27,8 @@ pub(crate) fn is_sign_of_life(envelope: &Envelope) -> bool {
 }
 
 impl Group {
-    /// Called on each tick while a write has taken `waited`. `arrived` has copies of the new signs of life of all groups.
+    /// Called on each tick while a write has taken `waited`. `arrived` has copies of the new signs of life of
+    /// all groups.
     pub fn wait_for_disk(&mut self, waited: Duration, arrived: &[Envelope], env: &Env) {
         if self.lost_entries || self.stored_term != self.raw.raft.term || self.is_stuck(waited, env) {
             return;
@@ -47,15 +48,15 @@ impl Group {
         self.renew_lease(env);
     }
 
-    /// An entry may wait for several slow writes, so a leader can lose its lease before any of them reaches the limit. Its
-    /// heartbeats would then only keep fitter members from electing another one.
+    /// An entry may wait for several slow writes, so a leader can lose its lease before any of them reaches
+    /// the limit. Its heartbeats would then only keep fitter members from electing another one.
     fn is_stuck(&self, waited: Duration, env: &Env) -> bool {
         let overdue = self.lease.as_ref().and_then(|lease| lease.overdue_since(env.now));
         waited >= STALL_LIMIT || overdue.is_some_and(|since| self.was_replaceable(since))
     }
 
-    /// Whether fitter members formed a quorum at `at`. Their silence since then does not count, because a silent leader gets no
-    /// responses.
+    /// Whether fitter members formed a quorum at `at`. Their silence since then does not count, because a
+    /// silent leader gets no responses.
     fn was_replaceable(&self, at: BootTime) -> bool {
         is_quorum(self.membership.conf(), |id| {
             let runs =

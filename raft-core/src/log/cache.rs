@@ -1,5 +1,5 @@
-//! Keeps the newest entries of a group in memory. raft-engine decodes a whole block to read one entry, and followers
-//! and the apply thread nearly always need the newest ones.
+//! Keeps the newest entries of a group in memory. raft-engine decodes a whole block to read one entry, and
+//! followers and the apply thread nearly always need the newest ones.
 
 use std::collections::VecDeque;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use disk::{Cipher, Space, sync_folder};
+use disk::{Cipher, Space, sync_directory};
 use raft::eraftpb::Entry;
 
 use super::{Entries, Log, PROMISES, WriteBatch};
@@ -45,8 +45,8 @@ fn place(group: u64, entry: &Entry) -> Vec<u8> {
     [group, entry.index, entry.term].map(u64::to_be_bytes).concat()
 }
 
-/// Replaces the log and the snapshots in the folder of a stopped runtime by copies that this cipher has written. After an
-/// interruption, call it again before the runtime starts.
+/// Replaces the log and the snapshots in the directory of a stopped runtime by copies that this cipher has
+/// written. After an interruption, call it again before the runtime starts.
 ///
 /// # Errors
 /// The files are damaged, or the disk has no room for the copies.
@@ -58,7 +58,7 @@ pub fn rewrite(dir: &Path, cipher: &Cipher) -> Result<()> {
     if !log.exists() {
         return Ok(());
     }
-    sync_folder(dir)?;
+    sync_directory(dir)?;
     for left in [&draft, &old].into_iter().filter(|left| left.exists()) {
         fs::remove_dir_all(left)?;
     }
@@ -66,16 +66,16 @@ pub fn rewrite(dir: &Path, cipher: &Cipher) -> Result<()> {
     copy_all(&log, &draft, &snapshots, cipher).inspect_err(|_| drop(fs::remove_dir_all(&draft)))?;
     for (from, to) in [(&log, &old), (&draft, &log)] {
         fs::rename(from, to)?;
-        sync_folder(dir)?;
+        sync_directory(dir)?;
     }
     fs::remove_dir_all(&old)?;
-    sync_folder(&snapshots)?;
-    Ok(sync_folder(dir)?)
+    sync_directory(&snapshots)?;
+    Ok(sync_directory(dir)?)
 }
 
 fn copy_all(log: &Path, draft: &Path, snapshots: &Path, cipher: &Cipher) -> Result<()> {
-    disk::create_folder(draft)?;
-    disk::create_folder(snapshots)?;
+    disk::create_directory(draft)?;
+    disk::create_directory(snapshots)?;
     let space = Space::for_a_copy(cipher);
     let (from, to) = (Log::open(log, &space, Arc::default())?, Log::open(draft, &space, Arc::default())?);
     let groups: BTreeSet<u64> = from.engine.raft_groups().into_iter().chain([PROMISES]).collect();

@@ -1,7 +1,7 @@
 //! The files of the log engine. The engine leaves three rules to its caller, and these files keep them:
 //!
-//! - Every record is synced before the next one is written, which `tail` relies on. The engine syncs neither the header
-//!   of the first file nor each record that it copies out of old files.
+//! - Every record is synced before the next one is written, which `tail` relies on. The engine syncs neither
+//!   the header of the first file nor each record that it copies out of old files.
 //! - A write waits for space on a full disk.
 //! - A failed sync ends the process.
 
@@ -34,8 +34,8 @@ pub(crate) struct FileWriter {
     is_copy: bool,
 }
 
-/// Runs a call in which the engine may begin a new file. It then syncs `dir` without asking [`LogFiles`], and unwraps the
-/// result. This turns that panic into the usual exit after a failed sync.
+/// Runs a call in which the engine may begin a new file. It then syncs `dir` without asking [`LogFiles`], and
+/// unwraps the result. This turns that panic into the usual exit after a failed sync.
 pub(crate) fn exit_on_failed_sync<T>(dir: &Path, call: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
         match panic.downcast_ref::<String>().and_then(|message| os_error(message)) {
@@ -51,8 +51,8 @@ fn os_error(panic_message: &str) -> Option<io::Error> {
     code.parse().ok().map(io::Error::from_raw_os_error)
 }
 
-/// The engine drops the system's error code when it cannot open a file. If descriptors have run out, opening the directory fails
-/// too, and has the code.
+/// The engine drops the system's error code when it cannot open a file. If descriptors have run out, opening
+/// the directory fails too, and has the code.
 fn with_code(error: io::Error, path: &Path) -> io::Error {
     let again = path.parent().and_then(|directory| std::fs::File::open(directory).err());
     again.filter(disk::lacks_descriptors).unwrap_or(error)
@@ -75,8 +75,9 @@ impl FileSystem for LogFiles {
             .space
             .write(path, || DefaultFileSystem.create(path))
             .map_err(|error| with_code(error, path))?;
-        // The engine does this again. Doing it first reports a disk that has already failed without a panic in the log.
-        disk::sync_folder(path.parent().unwrap_or(Path::new(".")))?;
+        // The engine does this again. Doing it first reports a disk that has already failed without a panic
+        // in the log.
+        disk::sync_directory(path.parent().unwrap_or(Path::new(".")))?;
         Ok(LogFile::new(file, path))
     }
 

@@ -9,8 +9,8 @@
 //! | `origin` | the snapshot from which the state comes, if any (`raftcore.Origin`) |
 //! | `lost` | empty once the member has found that it lost entries, `no` once unsafe recovery has needed it since |
 //!
-//! The longest promise of each group with a lease (rule 1, item 8) is under [`PROMISES`], because a snapshot clears all keys of
-//! its group.
+//! The longest promise of each group with a lease (rule 1, item 8) is under [`PROMISES`], because a snapshot
+//! clears all keys of its group.
 
 mod cache;
 mod encryption;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use disk::{Cipher, Space, Threshold, end_process, sync_folder};
+use disk::{Cipher, Space, Threshold, end_process, sync_directory};
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::eraftpb as wire;
@@ -51,8 +51,8 @@ const PROMISES: u64 = u64::MAX;
 
 /// Log files grow up to this size. It is small enough for a purge to free space soon.
 const FILE_SIZE: Threshold = Threshold { name: "log file bytes", usual: 32 << 20, smallest: 4 << 10 };
-/// With more files than this, the engine copies the entries that are still needed and deletes old files. More files would
-/// only make a restart longer.
+/// With more files than this, the engine copies the entries that are still needed and deletes old files. More
+/// files would only make a restart longer.
 const PURGE_ABOVE_FILES: u64 = 8;
 /// Above this size, the engine also purges the files that hold those copies.
 const COPIES_SIZE: Threshold = Threshold { name: "log bytes of copies", usual: 32 << 20, smallest: 4 << 10 };
@@ -70,14 +70,16 @@ impl MessageExt for Entries {
 
 type LogEngine = Engine<LogFiles>;
 
-/// The log engine. The Raft thread makes all writes, itself or through a [`LogWriter`], and a file thread purges.
+/// The log engine. The Raft thread makes all writes, itself or through a [`LogWriter`], and a file thread
+/// purges.
 #[derive(Clone)]
 pub(crate) struct Log {
     engine: Arc<LogEngine>,
     cipher: Cipher,
     dir: PathBuf,
     counters: Arc<Counters>,
-    /// The engine's own lock is free again after a failed sync, and a second purge would retry that before the process exits.
+    /// The engine's own lock is free again after a failed sync, and a second purge would retry that before
+    /// the process exits.
     purging: Arc<Mutex<()>>,
 }
 
@@ -94,11 +96,11 @@ pub(crate) struct Found {
 }
 
 impl Log {
-    /// Opens or creates the log in the existing folder `dir`. Refuses a folder that another runtime has open, and one
-    /// with damaged files.
+    /// Opens or creates the log in the existing directory `dir`. Refuses a directory that another runtime has
+    /// open, and one with damaged files.
     pub fn open(dir: &Path, space: &Arc<Space>, counters: Arc<Counters>) -> Result<Self> {
-        let folder = |reason: String| Error::Folder { dir: dir.display().to_string(), reason };
-        let path = dir.to_str().ok_or_else(|| folder("its name is not UTF-8".into()))?;
+        let directory = |reason: String| Error::Folder { dir: dir.display().to_string(), reason };
+        let path = dir.to_str().ok_or_else(|| directory("its name is not UTF-8".into()))?;
         let config = Config {
             dir: path.into(),
             target_file_size: ReadableSize(FILE_SIZE.get()),
@@ -107,15 +109,16 @@ impl Log {
             // Compression does not make small entries smaller, and recycling would fill the disk in advance.
             batch_compression_threshold: ReadableSize(0),
             enable_log_recycle: false,
-            // `tail` decides what may be cut. In other modes, the engine would silently cut acknowledged records.
+            // `tail` decides what may be cut. In other modes, the engine would silently cut acknowledged
+            // records.
             recovery_mode: RecoveryMode::AbsoluteConsistency,
             ..Config::default()
         };
         tail::repair(dir)?;
         let files = Arc::new(LogFiles { space: space.clone() });
-        let engine = Engine::open_with_file_system(config, files).map_err(|e| folder(e.to_string()))?;
+        let engine = Engine::open_with_file_system(config, files).map_err(|e| directory(e.to_string()))?;
         // The engine syncs the names of later files, but not that of the first one.
-        sync_folder(dir)?;
+        sync_directory(dir)?;
         let log = Self {
             engine: Arc::new(engine),
             cipher: space.cipher().clone(),
@@ -127,9 +130,10 @@ impl Log {
         Ok(log)
     }
 
-    /// Removes entries that were cut and have come back (rule 15). The engine copies the entries of quiet groups out of
-    /// files that it wants to delete, but never copies a later cut. Once the file with the cut is deleted too, the copies
-    /// reappear at each start, and the engine would panic on the gap between them and the group's next entry.
+    /// Removes entries that were cut and have come back (rule 15). The engine copies the entries of quiet
+    /// groups out of files that it wants to delete, but never copies a later cut. Once the file with the cut
+    /// is deleted too, the copies reappear at each start, and the engine would panic on the gap between them
+    /// and the group's next entry.
     fn repeat_lost_cuts(&self) -> Result<()> {
         let mut batch = WriteBatch::default();
         for group in self.engine.raft_groups() {
@@ -139,7 +143,8 @@ impl Log {
                 continue;
             }
             let next = self.engine.get_entry::<Entries>(group, found.start.index + 1);
-            // Terms never fall within a log, so such an entry and those after it were overwritten before the cut.
+            // Terms never fall within a log, so such an entry and those after it were overwritten before the
+            // cut.
             if next.map_err(std::io::Error::other)?.is_some_and(|next| next.term < found.start.term) {
                 batch.begin(group, found.start, &found.hard_state, found.origin.as_ref());
                 if found.lost {
@@ -195,12 +200,12 @@ impl Log {
         GroupLog::new(self.engine.clone(), self.cipher.clone(), group, found, conf_state)
     }
 
-    /// Writes and syncs the batch of a round, for all groups at once. A failure ends the process, because memory and
-    /// disk would differ from then on.
+    /// Writes and syncs the batch of a round, for all groups at once. A failure ends the process, because
+    /// memory and disk would differ from then on.
     ///
-    /// A batch that needs no sync stays in memory, and is written with the next one that does. So the file never has
-    /// more than one unsynced record. `tail` relies on that, and so does the engine: a purge removes old records
-    /// because newer ones exist, and a power cut must not take those.
+    /// A batch that needs no sync stays in memory, and is written with the next one that does. So the file
+    /// never has more than one unsynced record. `tail` relies on that, and so does the engine: a purge
+    /// removes old records because newer ones exist, and a power cut must not take those.
     pub fn write(&self, batch: &mut WriteBatch) {
         if !batch.sync {
             return;
@@ -226,8 +231,8 @@ impl Log {
         *batch = WriteBatch::default();
     }
 
-    /// Deletes files that hold nothing needed. Returns the groups whose old entries keep files alive. Their logs should
-    /// be cut.
+    /// Deletes files that hold nothing needed. Returns the groups whose old entries keep files alive. Their
+    /// logs should be cut.
     pub fn purge(&self) -> Vec<u64> {
         let Some(_purging) = self.purging.try_lock() else { return Vec::new() };
         exit_on_failed_sync(&self.dir, || self.engine.purge_expired_files()).unwrap_or_else(|error| {
@@ -247,8 +252,8 @@ pub(crate) struct WriteBatch {
 impl WriteBatch {
     /// Starts the log of a group. This replaces whatever the log held under this ID.
     pub fn begin(&mut self, group: u64, start: LogStart, hard_state: &HardState, origin: Option<&Origin>) {
-        // raft-engine panics on a gap in the index, and Clean also removes the hard state (rule 15). So all of this is
-        // one batch.
+        // raft-engine panics on a gap in the index, and Clean also removes the hard state (rule 15). So all
+        // of this is one batch.
         self.engine.add_command(group, Command::Clean);
         self.hard_state(group, hard_state);
         self.put(group, START, start.encode_to_vec());
@@ -271,8 +276,8 @@ impl WriteBatch {
         self.sync = true;
     }
 
-    /// Withdraws the record of [`WriteBatch::lost`]. A deletion would not last: when raft-engine removes old files, it
-    /// can lose the deletion of a key and keep an earlier value.
+    /// Withdraws the record of [`WriteBatch::lost`]. A deletion would not last: when raft-engine removes old
+    /// files, it can lose the deletion of a key and keep an earlier value.
     pub fn forget_loss(&mut self, group: u64) {
         self.put(group, LOST, b"no".to_vec());
         self.sync = true;
@@ -285,8 +290,8 @@ impl WriteBatch {
 
     /// Appends entries. They replace entries with the same or a higher index.
     pub fn append(&mut self, group: u64, entries: &[Entry]) {
-        // The engine refuses only batches above 2 GiB. `MAX_UNCOMMITTED_BYTES` and the inbox keep a round far below
-        // that.
+        // The engine refuses only batches above 2 GiB. `MAX_UNCOMMITTED_BYTES` and the inbox keep a round far
+        // below that.
         self.engine.add_entries::<Entries>(group, entries).expect("a round's entries fit into one batch");
         self.entries += entries.len() as u64;
         self.sync = true;

@@ -1,16 +1,19 @@
-//! Distinguishes what a crash leaves at the end of a log file from damage (rule 3), before the engine opens the file.
+//! Distinguishes what a crash leaves at the end of a log file from damage (rule 3), before the engine opens
+//! the file.
 //!
-//! By itself, the engine would cut a file at the first record that it cannot read. It would also cut everything after
-//! it that this member has acknowledged, including votes. Each record is synced before the next one is written
-//! (`Log::write`, `files`), so only the last record of a file can be unfinished. After a power cut, any of its sectors
-//! can be missing. They read as zeros, or the file ends before them. So this module cuts a record only if
-//! it is the last one and one of its sectors is missing. Any other record with a bad checksum stops the member. After
-//! these checks, the engine is opened in a mode in which it cuts nothing.
+//! By itself, the engine would cut a file at the first record that it cannot read. It would also cut
+//! everything after it that this member has acknowledged, including votes. Each record is synced before the
+//! next one is written (`Log::write`, `files`), so only the last record of a file can be unfinished. After a
+//! power cut, any of its sectors can be missing. They read as zeros, or the file ends before them. So this
+//! module cuts a record only if it is the last one and one of its sectors is missing. Any other record with a
+//! bad checksum stops the member. After these checks, the engine is opened in a mode in which it cuts
+//! nothing.
 //!
-//! Limit: damage to the last record looks like an unfinished write if the record itself contains a sector of zeros.
+//! Limit: damage to the last record looks like an unfinished write if the record itself contains a sector of
+//! zeros.
 //!
-//! Format of the engine's files: a header (magic text, version 2, alignment 0), then the records. Each record has three
-//! parts:
+//! Format of the engine's files: a header (magic text, version 2, alignment 0), then the records. Each record
+//! has three parts:
 //!
 //! - `len << 8 | compression`, and the offset of the footer (two big-endian u64, 16 bytes)
 //! - the entries, with their crc32
@@ -38,8 +41,8 @@ const SECTOR_BYTES: usize = 512;
 const SUFFIXES: [&str; 2] = [".raftlog", ".rewrite"];
 const NUMBER_DIGITS: usize = 16;
 
-/// Checks the files in `dir`, and cuts what an unfinished write left at the end of the newest file of each kind. Makes
-/// sure first that reads return what is on the disk.
+/// Checks the files in `dir`, and cuts what an unfinished write left at the end of the newest file of each
+/// kind. Makes sure first that reads return what is on the disk.
 pub(super) fn repair(dir: &Path) -> Result<()> {
     repair_files(dir).map_err(|error| match error {
         Error::Io(error) => Error::Folder { dir: dir.display().to_string(), reason: error.to_string() },
@@ -53,7 +56,8 @@ pub(super) fn repair(dir: &Path) -> Result<()> {
 }
 
 fn repair_files(dir: &Path) -> Result<()> {
-    // While another process has the folder open, its newest record may be half written. The engine reports that case.
+    // While another process has the directory open, its newest record may be half written. The engine reports
+    // that case.
     let lock = OpenOptions::new().write(true).create(true).truncate(false).open(dir.join("LOCK"))?;
     if lock.try_lock().is_err() {
         return Ok(());
@@ -62,8 +66,8 @@ fn repair_files(dir: &Path) -> Result<()> {
         let files = files(dir, suffix)?;
         let newest = files.last_key_value().map(|(number, _)| *number);
         for (number, path) in &files {
-            // After a start, entries are acknowledged again without another sync. So they must be on the disk, not only
-            // in the cache.
+            // After a start, entries are acknowledged again without another sync. So they must be on the
+            // disk, not only in the cache.
             disk::drop_page_cache(&File::open(path)?, path);
             repair_file(path, *number, Some(*number) == newest)?;
         }
@@ -100,7 +104,7 @@ fn repair_file(path: &Path, number: u64, is_newest: bool) -> Result<()> {
             if offset < FILE_HEADER_BYTES {
                 // The engine refuses a file without a header.
                 std::fs::remove_file(path)?;
-                disk::sync_folder(path.parent().unwrap_or(Path::new(".")))?;
+                disk::sync_directory(path.parent().unwrap_or(Path::new(".")))?;
             } else {
                 let file = OpenOptions::new().write(true).open(path)?;
                 file.set_len(offset as u64)?;
@@ -187,8 +191,8 @@ impl Records<'_> {
         let Some(header) = self.header_at(offset) else {
             return self.lacks_sector(offset, self.used.max(offset + RECORD_HEADER_BYTES));
         };
-        // If a sound footer ends where the data ends, and not where the header says, only the length is wrong. That is
-        // damage. The checksum may end in zeros, so several ends are tried.
+        // If a sound footer ends where the data ends, and not where the header says, only the length is
+        // wrong. That is damage. The checksum may end in zeros, so several ends are tried.
         let mut ends = self.used..=self.used + CRC_BYTES;
         if ends.any(|end| end != header.end && self.footer_is_sound(header.footer, end)) {
             return false;
@@ -196,8 +200,8 @@ impl Records<'_> {
         header.end > self.bytes.len() || self.lacks_sector(offset, header.end)
     }
 
-    /// Whether one of the sectors of a record has only zeros in the record's part. The record reaches from `offset` to
-    /// `end`.
+    /// Whether one of the sectors of a record has only zeros in the record's part. The record reaches from
+    /// `offset` to `end`.
     fn lacks_sector(&self, offset: usize, end: usize) -> bool {
         let mut from = offset;
         while from < end {

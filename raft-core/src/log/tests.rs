@@ -189,8 +189,8 @@ fn a_new_commit_index_waits_for_the_next_synced_write() {
     assert_eq!(opened.log.find(GROUP).unwrap().unwrap().hard_state.commit, 60);
 }
 
-/// Opens a log with tiny files, so that a few writes cause a purge. It uses the engine directly, so the directory ends
-/// up as any version would leave it.
+/// Opens a log with tiny files, so that a few writes cause a purge. It uses the engine directly, so the
+/// directory ends up as any version would leave it.
 fn open_with_small_files(dir: &Path) -> Log {
     let config = Config {
         dir: dir.to_str().unwrap().into(),
@@ -217,7 +217,8 @@ fn write(log: &Log, fill: impl FnOnce(&mut WriteBatch)) {
     log.write(&mut batch);
 }
 
-/// Another group writes until the engine has purged all earlier files, and has copied what it still needs from them.
+/// Another group writes until the engine has purged all earlier files, and has copied what it still needs
+/// from them.
 fn purge_earlier_files(log: &Log) {
     for _ in 0..8 {
         write(log, |batch| {
@@ -261,8 +262,8 @@ fn every_failed_sync_of_the_directory_ends_the_process_with_code_1() {
     }
 }
 
-/// The engine copies entries 2 to 9 of term 4. Then the group appends `later` and cuts all its entries, and the engine
-/// purges the file with the cut. Returns what a restart must find.
+/// The engine copies entries 2 to 9 of term 4. Then the group appends `later` and cuts all its entries, and
+/// the engine purges the file with the cut. Returns what a restart must find.
 fn cut_after_a_copy(dir: &Path, later: &[Entry]) -> Found {
     let log = open_with_small_files(dir);
     let start = later.last().map(|entry| at(entry.index, entry.term)).unwrap();
@@ -310,8 +311,8 @@ fn rule_15_the_entry_on_which_the_engine_panicked_is_there_after_a_restart() {
     assert_eq!(indexes(group.read(50, 52, u64::MAX)), [50, 51]);
 }
 
-/// With entries 7 to 9 of term 4 at the end of its log, the member would vote for a candidate that lacks the committed
-/// entries of term 5.
+/// With entries 7 to 9 of term 4 at the end of its log, the member would vote for a candidate that lacks the
+/// committed entries of term 5.
 #[test]
 fn rule_15_overwritten_entries_do_not_come_back_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();

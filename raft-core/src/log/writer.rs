@@ -1,4 +1,5 @@
-//! Writes the log on another thread, so that the Raft thread can exchange heartbeats while the disk stalls (rule 2).
+//! Writes the log on another thread, so that the Raft thread can exchange heartbeats while the disk stalls
+//! (rule 2).
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The connection to one address. It does the handshake, sends the messages of its queue, and connects again when it
-//! breaks.
+//! The connection to one address. It does the handshake, sends the messages of its queue, and connects again
+//! when it breaks.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ const IDLE: Duration = Duration::from_secs(60);
 pub(super) struct PeerConnection {
     pub address: String,
     pub queue: Queue,
-    /// Latest start that the member at this address has announced, by its own clock. `renewed` wakes [`PeerConnection::serve`] on
-    /// each new start.
+    /// Latest start that the member at this address has announced, by its own clock. `renewed` wakes
+    /// [`PeerConnection::serve`] on each new start.
     started_ns: AtomicU64,
     renewed: Notify,
     shortest_pause: Duration,
@@ -42,16 +42,16 @@ impl PeerConnection {
         }
     }
 
-    /// The member at this address has started. This ends a pause, an attempt to connect to the former process, and a
-    /// connection to it that is not known to be dead yet. It works once for each start.
+    /// The member at this address has started. This ends a pause, an attempt to connect to the former
+    /// process, and a connection to it that is not known to be dead yet. It works once for each start.
     pub fn renew(&self, started_ns: u64) {
         if self.started_ns.swap(started_ns, Ordering::Relaxed) != started_ns {
             self.renewed.notify_one();
         }
     }
 
-    /// Sends the messages of the queue until none has come for [`IDLE`]. `reports` returns the handle that gets failure
-    /// reports, once it is known.
+    /// Sends the messages of the queue until none has come for [`IDLE`]. `reports` returns the handle that
+    /// gets failure reports, once it is known.
     pub async fn serve(self: &Arc<Self>, handshake: &dyn Handshake, reports: impl Fn() -> Option<Handle>) {
         let mut pause = self.shortest_pause;
         let mut logged_error = None;
@@ -96,8 +96,8 @@ impl PeerConnection {
         client.send(request).await.map(|_| ()).map_err(|status| failure(&self.address, &status))
     }
 
-    /// Drops the waiting messages, because they would be outdated when the connection is back. raft-rs gets a report,
-    /// so that it probes the members.
+    /// Drops the waiting messages, because they would be outdated when the connection is back. raft-rs gets a
+    /// report, so that it probes the members.
     fn give_up_waiting(&self, reports: Option<&Handle>) {
         let lost = self.queue.take_all();
         let Some(handle) = reports else { return };
@@ -169,7 +169,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_start_ends_an_attempt_once() {
-        // This listener accepts connections and never answers.
+        // This listener accepts connections and never responds.
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connection = connection(listener.local_addr().unwrap().to_string());
         let _first = tokio::time::timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();

@@ -1,7 +1,7 @@
 //! The transport over gRPC: the service `raftcore.Raft`, and its client.
 //!
-//! To set it up, call [`Peers::new`], pass the result to [`crate::Runtime::start`] as transport, call [`Peers::attach`]
-//! with the runtime's handle, and add [`service`] to the owner's tonic router.
+//! To set it up, call [`Peers::new`], pass the result to [`crate::Runtime::start`] as transport, call
+//! [`Peers::attach`] with the runtime's handle, and add [`service`] to the owner's tonic router.
 
 mod connection;
 mod peers;
@@ -30,36 +30,38 @@ const MAX_MESSAGE_BYTES: usize = 64 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval at which a connection is checked. A stopped process or a cut cable sends no reset.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(2);
-/// A connection that does not answer such a check within this time is closed.
+/// A connection that does not respond to such a check within this time is closed.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Metadata key of the caller's identity on streams, where the server checks it again.
 const IDENTITY: &str = "raftcore-identity-bin";
 
-/// Identifies this member to others, and decides which members may talk Raft with it. The owner of the runtime
-/// implements it.
+/// Identifies this member to others, and decides which members may talk Raft with it. The owner of the
+/// runtime implements it.
 pub trait Handshake: Send + Sync + 'static {
     /// Identity of this member, below 8 KiB. This crate does not look into it.
     fn greeting(&self) -> Bytes;
 
-    /// Returns an error if the other side may not talk Raft with this member. The text is sent to the other side and
-    /// logged.
+    /// Returns an error if the other side may not talk Raft with this member. The text is sent to the other
+    /// side and logged.
     fn admit(&self, theirs: &[u8]) -> Result<(), String>;
 
-    /// More data for a side that was not admitted, below 1 KiB. The other side needs it for facts that it must not
-    /// guess from a text. This crate does not look into it.
+    /// More data for a side that was not admitted, below 1 KiB. The other side needs it for facts that it
+    /// must not guess from a text. This crate does not look into it.
     fn notice(&self, theirs: &[u8]) -> Bytes {
         let _ = theirs;
         Bytes::new()
     }
 
-    /// How connections to other members are protected. The owner of the server protects those that it accepts.
+    /// How connections to other members are protected. The owner of the server protects those that it
+    /// accepts.
     fn tls(&self) -> Tls {
         Tls::default()
     }
 }
 
 /// Deprecated name of [`Handshake`], for programs that were written for the first release.
-// Rust has no aliases of traits, and ignores `#[deprecated]` on a re-export. So the compiler cannot warn of this name.
+// Rust has no aliases of traits, and ignores `#[deprecated]` on a re-export. So the compiler cannot warn of
+// this name.
 pub use self::Handshake as Gatekeeper;
 
 /// Receives messages and snapshots from the network. [`Handle`] implements it, and an owner can put its own
@@ -71,15 +73,15 @@ pub trait Inbound: Send + Sync + 'static {
     /// Handles a received snapshot. Its file is in `snapshot_dir`, and belongs to the receiver from now on.
     fn snapshot(&self, envelope: Envelope, file: PathBuf);
 
-    /// Folder for received files.
+    /// Directory for received files.
     fn snapshot_dir(&self) -> PathBuf;
 
-    /// Whether the disk of that folder is full. No snapshot is received then.
+    /// Whether the disk of that directory is full. No snapshot is received then.
     fn disk_full(&self) -> bool {
         false
     }
 
-    /// The cipher of the files in that folder.
+    /// The cipher of the files in that directory.
     fn cipher(&self) -> disk::Cipher {
         disk::Cipher::default()
     }
@@ -110,7 +112,7 @@ impl Inbound for Handle {
 /// Why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GreetError {
-    /// There was no connection, or no answer in time.
+    /// There was no connection, or no response in time.
     #[error("{address} cannot be reached: {reason}")]
     Unreachable {
         /// Address of the other side.
@@ -184,7 +186,7 @@ async fn greet_on(
     identity: Bytes,
 ) -> Result<Bytes, GreetError> {
     match client.greet(Greeting { identity }).await {
-        Ok(answer) => Ok(answer.into_inner().identity),
+        Ok(response) => Ok(response.into_inner().identity),
         Err(status) => Err(failure(address, &status)),
     }
 }

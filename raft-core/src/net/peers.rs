@@ -1,5 +1,5 @@
-//! The client side of the transport. Each address has one limited queue and one connection. Snapshots do not use the
-//! queue.
+//! The client side of the transport. Each address has one limited queue and one connection. Snapshots do not
+//! use the queue.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -17,10 +17,11 @@ use super::queue::MAX_MESSAGES;
 use super::snapshot;
 use crate::{Handle, Router, Transport};
 
-/// Number of snapshots that are sent at the same time. More would share the same disk and network, and all would end
-/// later.
+/// Number of snapshots that are sent at the same time. More would share the same disk and network, and all
+/// would end later.
 const SNAPSHOTS_AT_ONCE: usize = 4;
-/// If a snapshot could not be sent, perhaps because the receiver's disk is full, it is sent again after this time.
+/// If a snapshot could not be sent, perhaps because the receiver's disk is full, it is sent again after this
+/// time.
 const SNAPSHOT_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The transport over gRPC.
@@ -52,14 +53,14 @@ impl Peers {
         })
     }
 
-    /// Sets the handle that gets reports about unreachable peers and finished snapshots. Before this call, there are no
-    /// reports. A second call has no effect.
+    /// Sets the handle that gets reports about unreachable peers and finished snapshots. Before this call,
+    /// there are no reports. A second call has no effect.
     pub fn attach(&self, handle: Handle) {
         let _ = self.reports.set(handle);
     }
 
-    /// Length of the longest queue to one address, and the limit for it, in messages. Above the limit, the oldest
-    /// messages are dropped.
+    /// Length of the longest queue to one address, and the limit for it, in messages. Above the limit, the
+    /// oldest messages are dropped.
     pub fn longest_queue(&self) -> (usize, usize) {
         let connections: Vec<Arc<PeerConnection>> = self.connections.lock().values().cloned().collect();
         (connections.iter().map(|connection| connection.queue.len()).max().unwrap_or(0), MAX_MESSAGES)
@@ -75,8 +76,8 @@ impl Peers {
         Some(destination.address)
     }
 
-    /// Queues a message for an address, and returns how many messages were dropped. If there is no connection yet, a new one
-    /// starts to serve at once.
+    /// Queues a message for an address, and returns how many messages were dropped. If there is no connection
+    /// yet, a new one starts to serve at once.
     fn queue(&self, address: String, envelope: Envelope) -> u64 {
         let mut connections = self.connections.lock();
         if let Some(connection) = connections.get(&address) {

@@ -1,5 +1,5 @@
-//! The limited queue of messages to one address. When it is full, the oldest message is dropped, because Raft repeats
-//! messages and the newest one is the most useful.
+//! The limited queue of messages to one address. When it is full, the oldest message is dropped, because Raft
+//! repeats messages and the newest one is the most useful.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Transfer of a snapshot over the network. The first chunk brings the Raft message. Each chunk has a part of the file,
-//! with a checksum.
+//! Transfer of a snapshot over the network. The first chunk brings the Raft message. Each chunk has a part of
+//! the file, with a checksum.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Rule 1 with real runtimes: which member may answer without asking others, and when.
+//! Rule 1 with real runtimes: which member may respond without asking others, and when.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,7 +27,8 @@ impl Witness {
                 // All leases are compared with one reading of the clock.
                 let now = BootTime::now();
                 let held: Vec<Option<u64>> = leases.iter().map(|l| l.check(now)).collect();
-                // After a pause of this thread, the next leader may already have a lease that did not exist at `now`.
+                // After a pause of this thread, the next leader may already have a lease that did not exist
+                // at `now`.
                 let is_prompt = BootTime::now() < now + Duration::from_millis(20);
                 if is_prompt && held.iter().flatten().count() > 1 {
                     return Some(format!("at {now:?}: {held:?}"));
@@ -77,7 +78,7 @@ async fn an_idle_leader_keeps_it_by_probes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_that_hangs_ends_it_though_everyone_still_answers() {
+async fn a_write_that_hangs_ends_it_though_everyone_still_responds() {
     let cluster = Cluster::bootstrapped(3, pd).await;
     let leader = cluster.leader().await;
     let term = eventually("the lease", || cluster.member(leader).leased()).await;
@@ -142,8 +143,8 @@ async fn a_restarted_member_gives_no_vote_for_one_election_timeout() {
     cluster.write("a").await;
     let term = cluster.status(1).term;
     cluster.kill(1);
-    let answers: Arc<AtomicU64> = Arc::default();
-    let counted = answers.clone();
+    let responses: Arc<AtomicU64> = Arc::default();
+    let counted = responses.clone();
     cluster.wire.watch(move |envelope| {
         if kind(envelope) == MessageType::MsgRequestVoteResponse {
             counted.fetch_add(1, Ordering::Relaxed);
@@ -152,7 +153,7 @@ async fn a_restarted_member_gives_no_vote_for_one_election_timeout() {
     });
     let started = BootTime::now();
     cluster.restart(1).await;
-    // raft-rs itself would answer such a vote request even if it had a leader.
+    // raft-rs itself would respond to such a vote request even if it had a leader.
     let ask = |term| {
         let message = Message {
             msg_type: MessageType::MsgRequestVote as i32,
@@ -173,10 +174,10 @@ async fn a_restarted_member_gives_no_vote_for_one_election_timeout() {
         (BootTime::now() > started + Duration::from_millis(3_100)).then_some(())
     })
     .await;
-    assert_eq!(answers.load(Ordering::Relaxed), 0);
-    eventually("now it answers", || {
+    assert_eq!(responses.load(Ordering::Relaxed), 0);
+    eventually("now it responds", || {
         ask(term + 200);
-        (answers.load(Ordering::Relaxed) > 0).then_some(())
+        (responses.load(Ordering::Relaxed) > 0).then_some(())
     })
     .await;
 }

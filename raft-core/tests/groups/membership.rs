@@ -16,8 +16,8 @@ async fn everyone_sees(cluster: &Cluster, ids: &[u64], expected: &ConfState) {
     }
 }
 
-/// One member that has added two learners and has promoted both in one joint change. The joint membership is not left
-/// yet.
+/// One member that has added two learners and has promoted both in one joint change. The joint membership is
+/// not left yet.
 async fn joint_of_three(config: fn(u64) -> GroupConfig) -> Cluster {
     let mut cluster = Cluster::bootstrapped(1, config).await;
     cluster.write("a").await;
@@ -139,7 +139,8 @@ async fn members_that_have_lost_entries_go_on_without_the_majority_that_is_lost(
     let lost = [3, 4, 5];
     lost.into_iter().for_each(|id| cluster.kill(id));
     for id in [1, 2] {
-        // The commit index of this heartbeat is beyond the member's log, so the member finds that it has lost entries.
+        // The commit index of this heartbeat is beyond the member's log, so the member finds that it has lost
+        // entries.
         let heartbeat = proto::eraftpb::Message {
             msg_type: proto::eraftpb::MessageType::MsgHeartbeat as i32,
             from: 3,
@@ -251,7 +252,7 @@ async fn a_vote_of_a_removed_member_has_no_effect() {
             cluster.handle(id).set_removed(GROUP, removed.clone());
         }
     };
-    // A vote request as after a leadership transfer. Members answer it even if they have a leader.
+    // A vote request as after a leadership transfer. Members respond to it even if they have a leader.
     let vote = |term| proto::raftcore::Envelope {
         group_id: GROUP,
         message: Some(proto::eraftpb::Message {

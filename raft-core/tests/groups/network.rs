@@ -166,7 +166,7 @@ async fn members_replicate_lose_one_and_take_a_newcomer_in_by_snapshot() {
     eventually("it was a snapshot", || (received.load(Ordering::Relaxed) > 0).then_some(())).await;
     // No snapshot file is left.
     let dir = members[&4].runtime.handle().snapshot_dir();
-    eventually("an empty folder", || (std::fs::read_dir(&dir).unwrap().count() == 0).then_some(())).await;
+    eventually("an empty directory", || (std::fs::read_dir(&dir).unwrap().count() == 0).then_some(())).await;
     for member in members.into_values() {
         down(member);
     }
@@ -196,7 +196,7 @@ async fn an_unreachable_address_is_reported_in_time() {
     let closed = listener("127.0.0.1:0".parse().unwrap()).await.local_addr().unwrap().to_string();
     let nobody = net::greet(&closed, "a".into(), Duration::from_secs(5)).await;
     assert!(matches!(nobody, Err(GreetError::Unreachable { .. })), "{nobody:?}");
-    // This listener accepts the connection and never answers.
+    // This listener accepts the connection and never responds.
     let silent = listener("127.0.0.1:0".parse().unwrap()).await;
     let address = silent.local_addr().unwrap().to_string();
     let nobody = net::greet(&address, "a".into(), Duration::from_millis(200)).await;

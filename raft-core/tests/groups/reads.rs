@@ -22,7 +22,7 @@ async fn the_leader_reads_and_others_name_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deposed_leader_fails_its_reads_instead_of_answering_the_past() {
+async fn a_deposed_leader_fails_its_reads_instead_of_responding_to_the_past() {
     let cluster = Cluster::bootstrapped(3, pd).await;
     cluster.write("old").await;
     let old = cluster.leader().await;
@@ -62,7 +62,8 @@ async fn a_proposal_on_a_cut_off_leader_ends_as_unknown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_has_committed_nothing_of_its_term_makes_reads_wait() {
     let mut cluster = Cluster { wire: crate::cluster::Wire::new(), members: Vec::new(), config: pd };
-    // Nothing can be committed. The followers' answers to heartbeats arrive, but their answers to appends are lost.
+    // Nothing can be committed. The followers' responses to heartbeats arrive, but their responses to appends
+    // are lost.
     cluster.wire.watch(|envelope| kind(envelope) != MessageType::MsgAppendResponse);
     for id in 1..=3 {
         cluster.add(id);

@@ -1,4 +1,5 @@
-//! A program written for the first release. It must compile and run unchanged: do not adapt it to a change of the crate.
+//! A program written for the first release. It must compile and run unchanged: do not adapt it to a change of
+//! the crate.
 //!
 //! It uses all public items, and matches all cases of the errors.
 
@@ -122,7 +123,7 @@ fn start(config: RuntimeConfig, transport: Arc<dyn Transport>) -> Result<Runtime
     Runtime::start(config, transport, Box::new(|_: Envelope| {}))
 }
 
-/// The folder, file or group that an error is about.
+/// The directory, file or group that an error is about.
 fn subject(error: Error) -> String {
     match error {
         Error::Folder { dir, reason: _ } => dir,
@@ -162,9 +163,9 @@ async fn leads(handle: &Handle) -> GroupStatus {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_of_one_serves_a_program_of_the_first_release() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let config = RuntimeConfig {
-        dir: folder.path().join("raft"),
+        dir: directory.path().join("raft"),
         name: "released".to_owned(),
         tick: Duration::from_millis(10),
         inbox: 1_024,
@@ -249,7 +250,7 @@ async fn a_group_of_one_serves_a_program_of_the_first_release() {
     handle.report_snapshot(GROUP, 2, false);
     handle.set_removed(GROUP, vec![9]);
     assert!(handle.transfer_leader(GROUP, 9).await.is_err());
-    assert!(handle.snapshot_dir().starts_with(folder.path()) && handle.inbox_depth().1 == 1_024);
+    assert!(handle.snapshot_dir().starts_with(directory.path()) && handle.inbox_depth().1 == 1_024);
     assert!(handle.leader_heard(GROUP).is_none_or(|heard| heard <= BootTime::now()));
     handle.destroy(GROUP).await.unwrap();
     assert!(matches!(handle.destroy(GROUP).await, Err(Error::NoGroup(GROUP))));
@@ -258,9 +259,9 @@ async fn a_group_of_one_serves_a_program_of_the_first_release() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_network_serves_a_program_of_the_first_release() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let peers = Peers::new(Arc::new(Alone), Arc::new(Alone), tokio::runtime::Handle::current());
-    let runtime = start(RuntimeConfig::pd(folder.path().join("raft")), peers.clone()).unwrap();
+    let runtime = start(RuntimeConfig::pd(directory.path().join("raft")), peers.clone()).unwrap();
     peers.attach(runtime.handle().clone());
     assert_eq!(peers.longest_queue().0, 0);
 

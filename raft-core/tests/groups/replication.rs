@@ -155,7 +155,7 @@ async fn two_hundred_groups_share_their_syncs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_runtime_on_the_same_folder_is_refused() {
+async fn a_second_runtime_on_the_same_directory_is_refused() {
     let cluster = Cluster::bootstrapped(1, pd).await;
     let config = RuntimeConfig::pd(cluster.member(1).dir.path().join("raft"));
     let refused = Runtime::start(config, cluster.wire.clone(), Box::new(|_| {}));

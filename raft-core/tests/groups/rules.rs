@@ -1,4 +1,5 @@
-//! Messages that raft-rs must not see, and situations that a member must survive. Each test has one fact of the rules.
+//! Messages that raft-rs must not see, and situations that a member must survive. Each test has one fact of
+//! the rules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +52,8 @@ async fn rule_5_a_machine_ahead_of_the_synced_commit_starts() {
 }
 
 fn log_file(cluster: &Cluster, id: u64) -> std::path::PathBuf {
-    let folder = std::fs::read_dir(cluster.member(id).dir.path().join("raft/log")).unwrap();
-    let files = folder.map(|entry| entry.unwrap().path());
+    let directory = std::fs::read_dir(cluster.member(id).dir.path().join("raft/log")).unwrap();
+    let files = directory.map(|entry| entry.unwrap().path());
     files.filter(|file| file.extension().is_some_and(|e| e == "raftlog")).max().unwrap()
 }
 
@@ -76,8 +77,8 @@ async fn rule_3_a_torn_write_is_cut_and_a_damaged_record_stops_the_member() {
         assert!(matches!(refused, Error::Damaged { .. }), "{refused}");
         assert_eq!(std::fs::read(&file).unwrap(), bad);
     }
-    // The kill interrupted a write, which left the beginning of one more record. Nothing that was acknowledged may be
-    // cut.
+    // The kill interrupted a write, which left the beginning of one more record. Nothing that was
+    // acknowledged may be cut.
     std::fs::write(&file, [&good[..], &[0, 0, 0, 0, 0, 1, 2]].concat()).unwrap();
     cluster.restart(member).await;
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
@@ -112,22 +113,22 @@ async fn rule_3_a_commit_beyond_the_log_silences_and_is_no_reason_to_panic() {
     cluster.holds(behind, &["0", "a"]).await;
 }
 
-fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
+fn copy_directory(from: &std::path::Path, to: &std::path::Path) {
     let _ = std::fs::remove_dir_all(to);
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let target = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
-            copy_folder(&entry.path(), &target);
+            copy_directory(&entry.path(), &target);
         } else {
             std::fs::copy(entry.path(), target).unwrap();
         }
     }
 }
 
-/// An old copy of a voter comes back. As soon as it knows of its loss, its leader is cut off. The only member that then
-/// asks for its vote lacks an acknowledged entry.
+/// An old copy of a voter comes back. As soon as it knows of its loss, its leader is cut off. The only member
+/// that then asks for its vote lacks an acknowledged entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_3_a_member_that_lost_entries_neither_votes_nor_leads() {
     let mut cluster = Cluster::bootstrapped(3, pd).await;
@@ -143,12 +144,12 @@ async fn rule_3_a_member_that_lost_entries_neither_votes_nor_leads() {
         .wire
         .watch(move |e| !(kind(e) == MessageType::MsgAppend && e.message.as_ref().unwrap().to == third));
     cluster.kill(copied);
-    copy_folder(cluster.member(copied).dir.path(), copy.path());
+    copy_directory(cluster.member(copied).dir.path(), copy.path());
     cluster.restart(copied).await;
     let acknowledged = cluster.write("new").await;
     cluster.holds(copied, &["old", "new"]).await;
     cluster.kill(copied);
-    copy_folder(copy.path(), cluster.member(copied).dir.path());
+    copy_directory(copy.path(), cluster.member(copied).dir.path());
     cluster.restart(copied).await;
     eventually("the loss is reported", || cluster.status(copied).lost_entries.then_some(())).await;
     assert_eq!(cluster.status(leader).term, acknowledged.term, "the leader has led all the time");
@@ -196,8 +197,8 @@ async fn rule_3_a_member_that_lost_entries_neither_votes_nor_leads() {
     cluster.holds(third, &["old", "new", "more"]).await;
 }
 
-/// A member comes back and receives nothing from its leader, which is alive and leads the third member. The tests in
-/// `group/listening.rs` check when the member stops listening, because they control the clock.
+/// A member comes back and receives nothing from its leader, which is alive and leads the third member. The
+/// tests in `group/listening.rs` check when the member stops listening, because they control the clock.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_3_a_member_that_has_just_started_only_listens_until_a_leader_sends_a_message() {
     let mut cluster = Cluster::bootstrapped(3, pd).await;
@@ -221,8 +222,8 @@ async fn rule_3_a_member_that_has_just_started_only_listens_until_a_leader_sends
         }
         !(message.from == leader && message.to == back)
     });
-    // The member listens for at least 3 s and at most 12 s. That is far longer than a busy machine needs for the next
-    // steps.
+    // The member listens for at least 3 s and at most 12 s. That is far longer than a busy machine needs for
+    // the next steps.
     cluster.config = |id| GroupConfig { election_tick: 300, ..pd(id) };
     cluster.restart(back).await;
     let ask = |msg_type: MessageType, term| {
@@ -243,7 +244,8 @@ async fn rule_3_a_member_that_has_just_started_only_listens_until_a_leader_sends
     assert_eq!(cluster.status(leader).term, term, "the leader has led all the time");
 }
 
-/// The lost entry was acknowledged and is not committed yet. Two of five members have it, and no other can get it.
+/// The lost entry was acknowledged and is not committed yet. Two of five members have it, and no other can
+/// get it.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_3_what_is_acknowledged_and_not_committed_is_missed_as_well() {
     let mut cluster = Cluster::bootstrapped(5, pd).await;
@@ -255,7 +257,7 @@ async fn rule_3_what_is_acknowledged_and_not_committed_is_missed_as_well() {
     }
     let copy = tempfile::tempdir().unwrap();
     cluster.kill(copied);
-    copy_folder(cluster.member(copied).dir.path(), copy.path());
+    copy_directory(cluster.member(copied).dir.path(), copy.path());
     cluster.restart(copied).await;
     let acknowledged = |cluster: &Cluster| {
         let progress = cluster.status(leader).progress;
@@ -277,7 +279,7 @@ async fn rule_3_what_is_acknowledged_and_not_committed_is_missed_as_well() {
     })
     .await;
     cluster.kill(copied);
-    copy_folder(copy.path(), cluster.member(copied).dir.path());
+    copy_directory(copy.path(), cluster.member(copied).dir.path());
     cluster.restart(copied).await;
     eventually("the loss is reported", || cluster.status(copied).lost_entries.then_some(())).await;
     cluster.wire.unwatch();
@@ -305,11 +307,11 @@ async fn rule_3_an_old_rejection_is_no_loss() {
         log_term: 1,
         ..Message::default()
     };
-    // This rejection was delayed. It answers an earlier message than the last acknowledgement did.
+    // This rejection was delayed. It responds to an earlier message than the last acknowledgement did.
     cluster.wire.deliver(Envelope { echo_ns: 1, ..envelope(rejection.clone()) });
     cluster.write("after").await;
     assert!(!of().lost_entries);
-    // This rejection answers a later message.
+    // This rejection responds to a later message.
     cluster
         .wire
         .deliver(Envelope { echo_ns: raft_core::BootTime::now().0 + (1 << 40), ..envelope(rejection) });
@@ -317,7 +319,7 @@ async fn rule_3_an_old_rejection_is_no_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_reports_members_that_answer_and_do_not_follow() {
+async fn a_leader_reports_members_that_response_and_do_not_follow() {
     let cluster = Cluster::bootstrapped(3, pd).await;
     let leader = cluster.leader().await;
     let stuck = follower_of(leader);
@@ -444,8 +446,8 @@ async fn nonsense_from_the_network_is_dropped() {
     };
     let nonsense = [
         Message { msg_type: 77, from: leader, to: member, term, ..Message::default() },
-        // Gaps, an entry of a later term, no term, a snapshot without its file, and messages that no other member may
-        // send.
+        // Gaps, an entry of a later term, no term, a snapshot without its file, and messages that no other
+        // member may send.
         append(1, vec![entry(5, term)]),
         append(1, vec![entry(2, term), entry(4, term)]),
         append(1, vec![entry(2, term + 5)]),

@@ -81,13 +81,13 @@ async fn a_machine_behind_its_log_after_a_crash_installs_the_snapshot_again() {
     assert!(cluster.member(behind).book.mark().index < first - 1);
     cluster.wire.unplug(behind);
     let book = cluster.member(behind).book.clone();
-    let folder = cluster.handle(behind).snapshot_dir();
-    let kept = |folder: &std::path::Path| {
-        let names = std::fs::read_dir(folder).unwrap().map(|e| e.unwrap().file_name());
+    let directory = cluster.handle(behind).snapshot_dir();
+    let kept = |directory: &std::path::Path| {
+        let names = std::fs::read_dir(directory).unwrap().map(|e| e.unwrap().file_name());
         names.filter(|n| n.to_string_lossy().ends_with(".taken")).count()
     };
-    assert_eq!(kept(&folder), 1);
-    // A copy of the folder, as a crash would leave it now. The member restarts with this copy.
+    assert_eq!(kept(&directory), 1);
+    // A copy of the directory, as a crash would leave it now. The member restarts with this copy.
     let crashed = cluster.member(behind).dir.path().join("crashed");
     copy(&cluster.member(behind).dir.path().join("raft"), &crashed);
     book.release();
@@ -96,16 +96,18 @@ async fn a_machine_behind_its_log_after_a_crash_installs_the_snapshot_again() {
     std::fs::remove_dir_all(&live).unwrap();
     std::fs::rename(&crashed, &live).unwrap();
     let _ = std::fs::remove_file(cluster.member(behind).dir.path().join("book"));
-    // The state machine has lost everything, even its first record. The origin record in the log brings the state back.
+    // The state machine has lost everything, even its first record. The origin record in the log brings the
+    // state back.
     let member = cluster.members.iter_mut().find(|m| m.id == behind).unwrap();
     member.book = crate::cluster::Book::open(member.dir.path().join("book"));
     assert_eq!(member.book.mark().index, 0);
     cluster.restart(behind).await;
     eventually("it has all", || (cluster.member(behind).book.records().len() == 101).then_some(())).await;
-    eventually("the file goes", || (kept(&folder) == 0).then_some(())).await;
+    eventually("the file goes", || (kept(&directory) == 0).then_some(())).await;
 }
 
-/// The process was killed after the state machine had installed the snapshot, and before the file was removed.
+/// The process was killed after the state machine had installed the snapshot, and before the file was
+/// removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_file_of_an_installed_snapshot_goes_after_a_restart() {
     let mut cluster = Cluster::bootstrapped(1, short).await;
@@ -113,9 +115,9 @@ async fn the_file_of_an_installed_snapshot_goes_after_a_restart() {
     cluster.add(2);
     cluster.begin(2, Start::Empty).await;
     // A hard link keeps the content of the file when the member removes it.
-    let folder = cluster.handle(2).snapshot_dir();
+    let directory = cluster.handle(2).snapshot_dir();
     let second = cluster.member(2).dir.path().join("second");
-    let (from, to) = (folder.clone(), second.clone());
+    let (from, to) = (directory.clone(), second.clone());
     let book = cluster.member(2).book.clone();
     book.on_install(move || {
         let name = std::fs::read_dir(&from).unwrap().next().unwrap().unwrap().file_name();
@@ -126,9 +128,9 @@ async fn the_file_of_an_installed_snapshot_goes_after_a_restart() {
     cluster.holds(2, &["a"]).await;
     received(&cluster, 2, 1).await;
     cluster.kill(2);
-    copy(&second, &folder);
+    copy(&second, &directory);
     cluster.restart(2).await;
-    let files = || std::fs::read_dir(&folder).unwrap().count();
+    let files = || std::fs::read_dir(&directory).unwrap().count();
     eventually("the file goes", || (files() == 0).then_some(())).await;
     cluster.write("b").await;
     cluster.holds(2, &["a", "b"]).await;

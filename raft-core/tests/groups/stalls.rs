@@ -12,8 +12,8 @@ async fn three(config: fn(u64) -> GroupConfig) -> (Cluster, [u64; 3]) {
     (cluster, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
 }
 
-/// Makes the state machine of a member hang, and waits until the member has noticed it. The group must have a lease,
-/// because its probe entries give the state machine something to hang on.
+/// Makes the state machine of a member hang, and waits until the member has noticed it. The group must have a
+/// lease, because its probe entries give the state machine something to hang on.
 async fn stall(cluster: &Cluster, id: u64) {
     cluster.member(id).book.stall();
     eventually("the stall", || cluster.handle(id).is_stalled().then_some(())).await;

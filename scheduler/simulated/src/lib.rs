@@ -1,5 +1,5 @@
-//! A small cluster that carries out the planner's commands as stores would, and reports the results. It also checks
-//! rules that must hold for every command and every step.
+//! A small cluster that carries out the planner's commands as stores would, and reports the results. It also
+//! checks rules that must hold for every command and every step.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "it fails like a test, also in benchmarks")]
 
@@ -27,7 +27,8 @@ pub use regions::{SimRegion, SimRegions};
 
 /// A leader reports a silent peer as down after this time in ms.
 const DOWN_AFTER_MS: u64 = 20_000;
-/// A new leader reports all other peers as pending for this time in ms, because it does not know their progress yet.
+/// A new leader reports all other peers as pending for this time in ms, because it does not know their
+/// progress yet.
 const UNSURE_MS: u64 = 300;
 /// The down time that a new leader wrongly reports meanwhile, in seconds.
 const STALE_DOWN_S: u64 = 7_200;
@@ -118,7 +119,8 @@ pub struct SimCluster {
     pub growth: BTreeMap<RegionId, SimGrowth>,
     /// Reported loads vary by up to this many percent.
     pub noise_percent: u64,
-    /// The cluster calls this after each command for a Region, with the state of the Region before the command.
+    /// The cluster calls this after each command for a Region, with the state of the Region before the
+    /// command.
     pub check_step: Option<fn(&SimCluster, &SimRegion)>,
 }
 
@@ -127,8 +129,8 @@ pub fn key(nth: usize, count: usize) -> Bytes {
     if nth == 0 || nth == count { Bytes::new() } else { format!("k{nth:06}").into() }
 }
 
-/// The first heartbeat of Region number `nth` of `count`. The first store has the leader. `first_peer` is the ID of its
-/// peer, and the next ones follow.
+/// The first heartbeat of Region number `nth` of `count`. The first store has the leader. `first_peer` is the
+/// ID of its peer, and the next ones follow.
 pub fn first_report(
     nth: usize,
     count: usize,
@@ -253,8 +255,8 @@ impl SimCluster {
         store.heartbeat_at = self.now;
     }
 
-    /// Adds one Region per placement. Together they cover the key space. A placement has the stores of the voters, the
-    /// leader's first, and the size in MiB.
+    /// Adds one Region per placement. Together they cover the key space. A placement has the stores of the
+    /// voters, the leader's first, and the size in MiB.
     pub fn add_regions(&mut self, placements: &[(Vec<u64>, u64)]) {
         for (nth, (stores, size_mib)) in placements.iter().enumerate() {
             let report = first_report(nth, placements.len(), stores, *size_mib, self.next_id + 1);
@@ -280,8 +282,8 @@ impl SimCluster {
         }
     }
 
-    /// Starts a new planner. Like a new leader of PD, it gets the configuration, the stores, the placement rules and the label
-    /// rules from the records. It learns the Regions from heartbeats.
+    /// Starts a new planner. Like a new leader of PD, it gets the configuration, the stores, the placement
+    /// rules and the label rules from the records. It learns the Regions from heartbeats.
     pub fn new_planner(&mut self, seed: u64) {
         let planner = Planner::new(self.planner.config().clone(), seed, self.now);
         let old = std::mem::replace(&mut self.planner, planner);
@@ -299,8 +301,8 @@ impl SimCluster {
         }
     }
 
-    /// Like `new_planner`, but for a change of the leader in a running cluster. The new planner has the recorded times
-    /// of the last heartbeats, and the stores report one after another.
+    /// Like `new_planner`, but for a change of the leader in a running cluster. The new planner has the
+    /// recorded times of the last heartbeats, and the stores report one after another.
     pub fn fail_over(&mut self, seed: u64) {
         self.new_planner(seed);
         let heard: Vec<(StoreId, Time)> = self.stores.iter().map(|(id, s)| (*id, s.heard)).collect();

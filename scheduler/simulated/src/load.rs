@@ -1,5 +1,6 @@
-//! The load of Regions. It follows their replicas and leaders, and the planner learns of it only as it would from TiKV:
-//! stores report their totals and the reads of their busiest replicas, and leaders report the traffic of their Regions.
+//! The load of Regions. It follows their replicas and leaders, and the planner learns of it only as it would
+//! from TiKV: stores report their totals and the reads of their busiest replicas, and leaders report the
+//! traffic of their Regions.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ pub const QUERY_BYTES: u64 = KEY_BYTES * QUERY_KEYS;
 /// A store lists at most this many replicas, and only those from which this many bytes per second are read.
 const LISTED_MAX: usize = 1_000;
 const LISTED_BYTES_MIN: u64 = 8 << 10;
-/// The load of each Region changes this often, and keeps a part of its last deviation for about a minute. In ms.
+/// The load of each Region changes this often, and keeps a part of its last deviation for about a minute. In
+/// ms.
 const WANDER_MS: u64 = 10_000;
 const MEMORY_MS: f64 = 60_000.0;
 
@@ -91,8 +93,8 @@ impl Meters {
         self.deviations.get(&region).map_or(1.0, |deviation| deviation.exp())
     }
 
-    /// Adds the traffic to a heartbeat of the leader. A new leader has counted nothing yet, and reports that for the whole
-    /// time since its store started.
+    /// Adds the traffic to a heartbeat of the leader. A new leader has counted nothing yet, and reports that
+    /// for the whole time since its store started.
     pub fn report(&mut self, load: SimLoad, report: &mut RegionReport, percent: u64, now: Time) {
         let (region, leader) = (report.meta.id, report.leader.store);
         report.interval_s = match self.reported.insert(region, (leader, now)) {

@@ -1,5 +1,5 @@
-//! Carries out commands like the Raft group of a store. Assertions check the conditions of a real group and the rules
-//! of the planner.
+//! Carries out commands like the Raft group of a store. Assertions check the conditions of a real group and
+//! the rules of the planner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -196,8 +196,8 @@ impl SimCluster {
         ids
     }
 
-    /// Splits a Region at these keys, with one entry of `ids` for each new Region. The last part keeps the ID, as in TiKV.
-    /// All parts have the same load, unless the Region grows at its end.
+    /// Splits a Region at these keys, with one entry of `ids` for each new Region. The last part keeps the
+    /// ID, as in TiKV. All parts have the same load, unless the Region grows at its end.
     pub(super) fn split(&mut self, id: RegionId, keys: &[Bytes], ids: &[SplitIds]) {
         let mut start = self.regions[&id].report.meta.start_key.clone();
         let version = self.regions[&id].report.meta.epoch.version + keys.len() as u64;
@@ -237,7 +237,8 @@ impl SimCluster {
     }
 }
 
-/// Changes peers like the Raft group of a store. Assertions check the conditions under which a real group would refuse.
+/// Changes peers like the Raft group of a store. Assertions check the conditions under which a real group
+/// would refuse.
 fn change_peers(report: &mut RegionReport, changes: &[PeerChange], dead: &BTreeSet<StoreId>) {
     let leader = report.leader.id;
     let peers = &mut report.meta.peers;

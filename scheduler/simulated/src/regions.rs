@@ -1,5 +1,5 @@
-//! The Regions of the simulated cluster, with what each store holds and when each Region has something to do. So a step
-//! reads only the Regions that change, and a cluster can have a million of them.
+//! The Regions of the simulated cluster, with what each store holds and when each Region has something to do.
+//! So a step reads only the Regions that change, and a cluster can have a million of them.
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::{self, BTreeMap};
@@ -77,7 +77,8 @@ impl SimRegions {
         self.held.get(&store).copied().unwrap_or_default()
     }
 
-    /// Visits the Regions that have something to do by now, ordered by ID. `visit` must not change peers or sizes.
+    /// Visits the Regions that have something to do by now, ordered by ID. `visit` must not change peers or
+    /// sizes.
     pub fn visit_due(&mut self, now: Time, mut visit: impl FnMut(&mut SimRegion)) {
         self.note_changes();
         let mut due = BTreeSet::new();

@@ -75,8 +75,8 @@ impl SimCluster {
         self.regions.values().all(|r| r.report.meta.peer_on(StoreId(store)).is_some())
     }
 
-    /// True when no chain of transfers goes from a store to one with at least two fewer leaders. Without moving
-    /// replicas, the balance cannot be better.
+    /// True when no chain of transfers goes from a store to one with at least two fewer leaders. Without
+    /// moving replicas, the balance cannot be better.
     pub fn leaders_best(&self) -> bool {
         if self.leaders_within_one() {
             return true;
@@ -102,7 +102,8 @@ impl SimCluster {
         })
     }
 
-    /// True when the size of every store is close to the average: within 3 % or the size of the largest Region.
+    /// True when the size of every store is close to the average: within 3 % or the size of the largest
+    /// Region.
     pub fn sizes_even(&self) -> bool {
         let sizes = self.sizes_mib();
         let up = self.up_stores().count() as u64;

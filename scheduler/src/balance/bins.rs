@@ -46,11 +46,13 @@ pub(super) struct Scales {
     pub count: f64,
 }
 
-/// The stores that exchange replicas. A move changes two of them, so their order is kept instead of sorting all again.
+/// The stores that exchange replicas. A move changes two of them, so their order is kept instead of sorting
+/// all again.
 pub(super) struct Bins {
     /// Ordered by store ID.
     all: Vec<Bin>,
-    /// Indexes of all stores, in the order of [`Bins::sources`] and [`Bins::sinks`], with the excess that they are sorted by.
+    /// Indexes of all stores, in the order of [`Bins::sources`] and [`Bins::sinks`], with the excess that
+    /// they are sorted by.
     fullest: Vec<(Reverse<i64>, usize)>,
     emptiest: Vec<(i64, usize)>,
     pub scales: Scales,

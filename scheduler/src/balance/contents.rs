@@ -1,4 +1,5 @@
-//! Counts the Regions under each rule list and adds up their sizes. This is the data that size balancing distributes.
+//! Counts the Regions under each rule list and adds up their sizes. This is the data that size balancing
+//! distributes.
 
 use crate::cluster::Cluster;
 use crate::rules::ResolvedList;
@@ -53,8 +54,8 @@ mod tests {
             ..PlacementRule::new("table", "learner", TargetRole::Learner, 1)
         };
         cluster.resolve_rules(Arc::new(PlacementRules::new(vec![default, table], Vec::new()).unwrap()));
-        // The first list is the one that follows from the configuration, and no key uses it. Region 250 starts before the
-        // end of the table.
+        // The first list is the one that follows from the configuration, and no key uses it. Region 250
+        // starts before the end of the table.
         assert_eq!(counted(&cluster), [size(0), size(99), size(201)]);
     }
 }

@@ -1,5 +1,5 @@
-//! Plans the moves that spread a skewed table. Each comes with a move of another table in return, unless the sizes of the two
-//! stores become more even without one. The balance of sizes therefore has nothing to undo.
+//! Plans the moves that spread a skewed table. Each comes with a move of another table in return, unless the
+//! sizes of the two stores become more even without one. The balance of sizes therefore has nothing to undo.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,6 @@
-//! Plans the moves that balance sizes. In the first phase, the fill, stores above their target give Regions to stores
-//! below theirs. No move overshoots a target, so each one reduces the remaining work by its full size.
+//! Plans the moves that balance sizes. In the first phase, the fill, stores above their target give Regions
+//! to stores below theirs. No move overshoots a target, so each one reduces the remaining work by its full
+//! size.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -20,8 +21,8 @@ use crate::rules::{ResolvedList, ResolvedRule};
 const PLAN_MOVES_MAX: usize = 512;
 /// Moves per plan with [`PlanSize::Large`].
 const LARGE_PLAN_MOVES_MAX: usize = 64 * PLAN_MOVES_MAX;
-/// A large plan takes about one in this many bytes from a store, at most. A plan moves each Region only once, so it would
-/// run out of Regions otherwise.
+/// A large plan takes about one in this many bytes from a store, at most. A plan moves each Region only once,
+/// so it would run out of Regions otherwise.
 const LARGE_PLAN_PART: i64 = 8;
 /// Candidates that are compared per role and size limit.
 const CANDIDATES: usize = 2;
@@ -29,12 +30,13 @@ const CANDIDATES: usize = 2;
 const LOOKED_AT: usize = 32;
 /// Regions that are examined per role when no candidate fits.
 pub(super) const CANDIDATES_MAX: usize = 512;
-/// Regions of about the same size that are tried in place of one that does not improve its table, or harms the load.
+/// Regions of about the same size that are tried in place of one that does not improve its table, or harms
+/// the load.
 const ALTERNATIVES: usize = 8;
 /// Weight of the number of Regions when it is compared with their bytes.
 const COUNT_WEIGHT: f64 = 0.3;
-/// Maximum number of moves that are checked against the rules for one plan, or for as many moves of a large one. Without
-/// this limit, the search takes seconds if the rules refuse nearly all moves.
+/// Maximum number of moves that are checked against the rules for one plan, or for as many moves of a large
+/// one. Without this limit, the search takes seconds if the rules refuse nearly all moves.
 const CHECKED_MAX: usize = 2_000_000;
 /// Waiting repairs that are examined to find the stores that they relieve.
 const REPAIRS_LOOKED_AT: usize = 4_096;
@@ -68,11 +70,11 @@ pub(crate) enum PlanSize {
     Large,
 }
 
-/// Plans moves that balance sizes. Empty when all stores are close enough to their targets, no allowed move helps, or
-/// the plan gains too little.
+/// Plans moves that balance sizes. Empty when all stores are close enough to their targets, no allowed move
+/// helps, or the plan gains too little.
 ///
-/// `unfinished` has the first store of each pool whose last plan reached the limit of moves. The next plan brings such a
-/// pool as close to its targets as a single plan would have done.
+/// `unfinished` has the first store of each pool whose last plan reached the limit of moves. The next plan
+/// brings such a pool as close to its targets as a single plan would have done.
 pub(crate) fn plan_sizes(
     cluster: &Cluster,
     targets: &Targets,
@@ -102,8 +104,9 @@ pub(crate) fn plan_sizes(
     moves
 }
 
-/// Stores that repairs will relieve, because they hold replicas that the rules do not allow there. They take part in the
-/// balance after that. Other replicas that the balance took from them now would have to come back later.
+/// Stores that repairs will relieve, because they hold replicas that the rules do not allow there. They take
+/// part in the balance after that. Other replicas that the balance took from them now would have to come back
+/// later.
 fn relieved_stores(cluster: &Cluster) -> BTreeSet<StoreId> {
     let (index, rules, unhealthy) = (&cluster.index, &cluster.rules, &cluster.unhealthy);
     let mut stores = BTreeSet::new();
@@ -120,8 +123,8 @@ fn relieved_stores(cluster: &Cluster) -> BTreeSet<StoreId> {
     stores
 }
 
-/// Plans the moves between stores that exchange replicas. `continues` is true if the last plan reached the limit of moves.
-/// Also returns whether this plan has reached it.
+/// Plans the moves between stores that exchange replicas. `continues` is true if the last plan reached the
+/// limit of moves. Also returns whether this plan has reached it.
 fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: bool) -> (Vec<Move>, bool) {
     let cluster = fill.cluster;
     if bins.len() < 2 || !continues && bins.iter().all(|b| beyond_band(b.load, b.target) == 0) {
@@ -131,8 +134,8 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
     let mut moves = Vec::new();
     let mut is_full = false;
     while !is_full {
-        // Neighbours often have replicas and leaders on the same stores, so a plan that took them in order could move the
-        // Regions of only a few leaders.
+        // Neighbours often have replicas and leaders on the same stores, so a plan that took them in order
+        // could move the Regions of only a few leaders.
         let rotation = scattered(cluster.rotation + moves.len());
         let filled = fill.next_move(&bins, rotation);
         let Some((slot, next)) = filled.or_else(|| fill.polish_move(bins.all(), rotation)) else { break };
@@ -160,8 +163,8 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
         .map(|b| SizeChange { target_kib: b.target, before_kib: b.before, after_kib: b.load })
         .collect();
     let moved_kib = moves.iter().map(|m| signed(m.weight_kib)).sum();
-    // A plan that reached the limit is part of a larger one, and so is the next plan. Their moves lead towards the targets,
-    // so they are worth it.
+    // A plan that reached the limit is part of a larger one, and so is the next plan. Their moves lead
+    // towards the targets, so they are worth it.
     let is_part = continues || moves.len() >= PLAN_MOVES_MAX;
     (if is_part || is_worth(&changes, moved_kib) { moves } else { Vec::new() }, is_full)
 }
@@ -180,8 +183,8 @@ pub(super) struct Fill<'a> {
     effects: PlannedEffects,
     /// One bit per slot, for the Regions that the plan moves.
     moved: Vec<u64>,
-    /// By page number, for the pages that were looked at: the rules of all its Regions, or none if they differ. Reading the key
-    /// of a Region costs more than the rest of its move.
+    /// By page number, for the pages that were looked at: the rules of all its Regions, or none if they
+    /// differ. Reading the key of a Region costs more than the rest of its move.
     lists: RefCell<Vec<OnceCell<Option<&'a ResolvedList>>>>,
     /// Number of moves that were checked.
     checked: Cell<usize>,
@@ -200,15 +203,17 @@ impl<'a> Fill<'a> {
         bins.sources().filter(|source| !(are_sinks_close && source.is_close())).find_map(|source| {
             let bound = source.excess().min(deepest);
             let best = |role| self.best_from(source, &bins.sinks(), scales, role, bound, rotation);
-            // A leader has to transfer its leadership when it moves, so it only moves if that is due anyway, or no follower fits.
+            // A leader has to transfer its leadership when it moves, so it only moves if that is due anyway,
+            // or no follower fits.
             self.leader_from(source, bins, rotation).or_else(|| {
                 [ListRole::Follower, ListRole::Leader, ListRole::Learner].into_iter().find_map(best)
             })
         })
     }
 
-    /// Moves a leader to a store that lacks leaders, if that is better than a later transfer: the leader can send the snapshot
-    /// within its zone, and where rules keep leaders in a zone with one replica, no transfer could reach the new store.
+    /// Moves a leader to a store that lacks leaders, if that is better than a later transfer: the leader can
+    /// send the snapshot within its zone, and where rules keep leaders in a zone with one replica, no
+    /// transfer could reach the new store.
     fn leader_from(&self, source: &Bin, bins: &Bins, rotation: usize) -> Option<Chosen> {
         let cluster = self.cluster;
         let is_bound = cluster.rules.limit_leaders();
@@ -256,8 +261,8 @@ impl<'a> Fill<'a> {
                 Some((slot, self.score(slot, rules, source, sinks.clone(), scales)?))
             });
             scored.min_by(|(_, a), (_, b)| {
-                // Among equal candidates, choose the store that needs most. Stores that join together then fill up
-                // together.
+                // Among equal candidates, choose the store that needs most. Stores that join together then
+                // fill up together.
                 let order = |(_, need, chosen): &(f64, i64, Move)| (*need, chosen.region);
                 a.0.total_cmp(&b.0).then_with(|| order(a).cmp(&order(b)))
             })
@@ -279,8 +284,8 @@ impl<'a> Fill<'a> {
         found.and_then(|(slot, (.., chosen))| self.best_alternative(list, (slot, chosen), rotation))
     }
 
-    /// The best for the load and for its table among a move and some others of about the same size between the same stores.
-    /// None if none of them may be made.
+    /// The best for the load and for its table among a move and some others of about the same size between
+    /// the same stores. None if none of them may be made.
     fn best_alternative(&self, list: &RoleList, (slot, first): Chosen, rotation: usize) -> Option<Chosen> {
         let index = &self.cluster.index;
         let wanted = if self.cluster.tables.is_empty() { Merit::Neutral } else { Merit::Helps };
@@ -308,8 +313,8 @@ impl<'a> Fill<'a> {
         best.map(|(_, chosen)| chosen)
     }
 
-    /// The merits of a move for the load and for its table. None if it must not be made, because the Region has just left the
-    /// store, or because the balance of load would undo it.
+    /// The merits of a move for the load and for its table. None if it must not be made, because the Region
+    /// has just left the store, or because the balance of load would undo it.
     pub(super) fn merits(&self, slot: Slot, wanted: &Move) -> Option<(Merit, Merit)> {
         let cluster = self.cluster;
         cluster.departures.check(wanted.region, wanted.to, self.cause, self.now).ok()?;
@@ -351,8 +356,8 @@ impl<'a> Fill<'a> {
         }
     }
 
-    /// Moves the Region to the allowed store that is furthest below its target. Returns the cost of the move, how far
-    /// the store is off its target, and the move. Without `rules`, they are not checked.
+    /// Moves the Region to the allowed store that is furthest below its target. Returns the cost of the move,
+    /// how far the store is off its target, and the move. Without `rules`, they are not checked.
     fn score<'b>(
         &self,
         slot: Slot,
@@ -377,8 +382,8 @@ impl<'a> Fill<'a> {
         Some((COUNT_WEIGHT * (from + to), sink.excess(), chosen))
     }
 
-    /// True when the rules allow the move, and it brings the replica no closer to another replica of its Region.
-    /// `list` has the rules of the Region.
+    /// True when the rules allow the move, and it brings the replica no closer to another replica of its
+    /// Region. `list` has the rules of the Region.
     pub(super) fn keeps_apart(&self, slot: Slot, list: &ResolvedList, from: StoreId, to: StoreId) -> bool {
         self.checked.set(self.checked.get() + 1);
         let index = &self.cluster.index;
@@ -395,7 +400,8 @@ impl<'a> Fill<'a> {
             return false;
         }
         let mut of_old = list.rules.iter().filter(|rule| rule.allows(old));
-        // If no repair is possible, a replica may stand in for another rule that no store matches. It cannot move then.
+        // If no repair is possible, a replica may stand in for another rule that no store matches. It cannot
+        // move then.
         let has_place = |rule: &ResolvedRule| {
             !self.cluster.unhealthy.is_stuck(index.counters(slot).id())
                 || holders().filter(|store| rule.allows(*store)).count() <= rule.count
@@ -403,7 +409,8 @@ impl<'a> Fill<'a> {
         if let (Some(rule), None, false) = (of_old.next(), of_old.next(), list.mixes_locations)
             && has_place(rule)
         {
-            // The replica can only belong to this rule, as with TiKV and TiFlash. This needs no fit of the Region.
+            // The replica can only belong to this rule, as with TiKV and TiFlash. This needs no fit of the
+            // Region.
             let votes = index.role_on(slot, from) != Some(ListRole::Learner);
             return rule.votes() == votes && stays_apart(rule);
         }

@@ -1,10 +1,10 @@
-//! Balances leaders. A leader is transferred as long as the source would still have more leaders for its weight than the
-//! target afterwards. With equal weights, that is as long as they differ by two or more. If no Region has voters on both
-//! stores, a chain of transfers passes through other stores.
+//! Balances leaders. A leader is transferred as long as the source would still have more leaders for its
+//! weight than the target afterwards. With equal weights, that is as long as they differ by two or more. If
+//! no Region has voters on both stores, a chain of transfers passes through other stores.
 //!
-//! While replicas are moving, leaders are only transferred directly from a store above its share to one below it, because
-//! any other transfer would have to be undone once the replicas arrive. The same applies while a store may be restarting,
-//! and that store keeps its share meanwhile.
+//! While replicas are moving, leaders are only transferred directly from a store above its share to one below
+//! it, because any other transfer would have to be undone once the replicas arrive. The same applies while a
+//! store may be restarting, and that store keeps its share meanwhile.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -32,16 +32,17 @@ pub(crate) struct Transfer {
 /// Replicas that another plan will move.
 pub(crate) struct Planned<'a> {
     pub regions: &'a BTreeSet<RegionId>,
-    /// How many leaderships each store will gain together with their replicas, or lose. One that does not follow its replica
-    /// goes to the store that has the fewest leaders when its move starts, so it counts for no store yet.
+    /// How many leaderships each store will gain together with their replicas, or lose. One that does not
+    /// follow its replica goes to the store that has the fewest leaders when its move starts, so it counts
+    /// for no store yet.
     pub leaders: &'a BTreeMap<StoreId, i64>,
     /// True while replicas are moving.
     pub is_moving: bool,
     pub targets: &'a Targets,
 }
 
-/// Plans the next chain of transfers, which is usually a single one. None when the leaders are balanced or no chain
-/// exists.
+/// Plans the next chain of transfers, which is usually a single one. None when the leaders are balanced or no
+/// chain exists.
 pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) -> Option<Vec<Transfer>> {
     let takes_part = |s: &&Store| may_lead(cluster, s, now).is_ok() && may_give_leader(cluster, s).is_ok();
     let lead = |store: &Store| {
@@ -89,8 +90,8 @@ pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) 
         .find_map(|(level, Reverse(source), pool)| search.chain_from(source, level, pools[&pool]))
 }
 
-/// Plans pairs of transfers that spread the leaders of a skewed table. The second one brings back a leader of another table, so
-/// [`plan_leaders`] has nothing to undo.
+/// Plans pairs of transfers that spread the leaders of a skewed table. The second one brings back a leader of
+/// another table, so [`plan_leaders`] has nothing to undo.
 pub(crate) fn plan_table_leaders(
     cluster: &Cluster,
     targets: &Targets,
@@ -127,8 +128,8 @@ pub(crate) fn plan_table_leaders(
     pairs
 }
 
-/// The stores between which leaderships can move. A search that visits all their Regions takes long, so it ends as soon as
-/// these numbers show that it can find nothing better.
+/// The stores between which leaderships can move. A search that visits all their Regions takes long, so it
+/// ends as soon as these numbers show that it can find nothing better.
 #[derive(Clone, Copy)]
 struct LeaderPool {
     stores: usize,
@@ -146,7 +147,8 @@ struct LeaderLoad {
     now: u128,
     /// The level after one more transfer to this store.
     with_one_more: u128,
-    /// The level that the store should have. It is the same for all stores, unless the rules limit the leaders.
+    /// The level that the store should have. It is the same for all stores, unless the rules limit the
+    /// leaders.
     share: u128,
     /// See [`Targets::leader_pool`].
     pool: Option<usize>,
@@ -163,15 +165,16 @@ impl LeaderLoad {
     }
 }
 
-/// The level that each store would have if all had the same. `leaving` are leaderships that count for no store yet.
+/// The level that each store would have if all had the same. `leaving` are leaderships that count for no
+/// store yet.
 fn mean_level<'a>(leads: impl Iterator<Item = &'a LeaderLoad>, leaving: u64) -> u128 {
     let (leaders, weight) =
         leads.fold((leaving, 0), |(leaders, weight), lead| (leaders + lead.leaders, weight + lead.weight.0));
     level(leaders, Weight(weight))
 }
 
-/// Number of leaders divided by the weight, with enough digits to tell any two values apart. Without leaders it is 0.
-/// With leaders and weight 0 it is the maximum.
+/// Number of leaders divided by the weight, with enough digits to tell any two values apart. Without leaders
+/// it is 0. With leaders and weight 0 it is the maximum.
 fn level(leaders: u64, weight: Weight) -> u128 {
     const FINE: u128 = 1_000_000_000_000;
     match (leaders, weight) {
@@ -186,14 +189,14 @@ struct Search<'a> {
     planned: &'a Planned<'a>,
     leads: &'a StoreMap<LeaderLoad>,
     now: Time,
-    /// Stores from which a search found nothing. They are not searched again: they reach no more stores than that
-    /// search did, and later sources have no more leaders than its source.
+    /// Stores from which a search found nothing. They are not searched again: they reach no more stores than
+    /// that search did, and later sources have no more leaders than its source.
     closed: BTreeSet<StoreId>,
 }
 
 impl Search<'_> {
-    /// Finds the shortest chain to a store that will have fewer leaders for its weight than `source`, whose level is
-    /// `bound`. Among chains of equal length, it ends at the store with the lowest level.
+    /// Finds the shortest chain to a store that will have fewer leaders for its weight than `source`, whose
+    /// level is `bound`. Among chains of equal length, it ends at the store with the lowest level.
     fn chain_from(&mut self, source: StoreId, bound: u128, pool: LeaderPool) -> Option<Vec<Transfer>> {
         if self.closed.contains(&source) {
             return None;
@@ -236,8 +239,8 @@ impl Search<'_> {
         !self.planned.is_moving || lead.now < lead.share
     }
 
-    /// For each store that can take a leadership from `from`, the first suitable Region that harms neither load nor table, or else
-    /// the first suitable one. The search ends early at the best store of the pool.
+    /// For each store that can take a leadership from `from`, the first suitable Region that harms neither
+    /// load nor table, or else the first suitable one. The search ends early at the best store of the pool.
     fn arcs(&self, from: StoreId, pool: LeaderPool) -> BTreeMap<StoreId, RegionId> {
         let mut found: BTreeMap<StoreId, RegionId> = BTreeMap::new();
         let index = &self.cluster.index;

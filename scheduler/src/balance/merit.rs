@@ -1,5 +1,5 @@
-//! Judges what a move that balances sizes does to the load of its stores and to its table, after the earlier moves of its
-//! plan.
+//! Judges what a move that balances sizes does to the load of its stores and to its table, after the earlier
+//! moves of its plan.
 
 use std::collections::BTreeMap;
 

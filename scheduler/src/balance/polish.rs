@@ -1,5 +1,5 @@
-//! Plans the moves that remain after the fill. These may overshoot a target, provided that they reduce the combined
-//! distance of both stores from their targets.
+//! Plans the moves that remain after the fill. These may overshoot a target, provided that they reduce the
+//! combined distance of both stores from their targets.
 
 use std::cmp::Reverse;
 

@@ -1,5 +1,5 @@
-//! Spreads a large table that is clearly skewed. Lesser skew is left to the moves that happen anyway, which prefer the
-//! Regions whose table they improve.
+//! Spreads a large table that is clearly skewed. Lesser skew is left to the moves that happen anyway, which
+//! prefer the Regions whose table they improve.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +10,12 @@ use crate::cluster::{Cluster, Counted, Table, TableCounts};
 use crate::index::Slot;
 use crate::model::{StoreId, Time, is_tiflash_label};
 
-/// A table is skewed if a store is off its share by this part, and by this many standard deviations of a random placement.
+/// A table is skewed if a store is off its share by this part, and by this many standard deviations of a
+/// random placement.
 const SKEWED_PART: f64 = 0.25;
 const SKEWED_DEVIATIONS: f64 = 5.0;
-/// A scan on TiFlash waits for the store with the most Regions, so there any store above its share by this part is too full.
+/// A scan on TiFlash waits for the store with the most Regions, so there any store above its share by this
+/// part is too full.
 const TIFLASH_SKEWED_PART: f64 = 0.2;
 /// A skewed table is spread until each store is this close to its share.
 const EVEN_PART: f64 = 0.1;
@@ -40,8 +42,9 @@ struct Part {
 }
 
 impl TableSpread {
-    /// Plans changes for the first skewed table for which any are possible. `plan` gets Regions of the table, the store that
-    /// has too many of their replicas or leaders, and the one that has too few. It returns the Region that it has chosen.
+    /// Plans changes for the first skewed table for which any are possible. `plan` gets Regions of the table,
+    /// the store that has too many of their replicas or leaders, and the one that has too few. It returns the
+    /// Region that it has chosen.
     pub(super) fn plan(
         &mut self,
         cluster: &Cluster,

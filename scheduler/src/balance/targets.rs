@@ -1,9 +1,9 @@
-//! Computes each store's balancing targets: the size of its data, the number of its leaders, and the stores with which it
-//! exchanges them.
+//! Computes each store's balancing targets: the size of its data, the number of its leaders, and the stores
+//! with which it exchanges them.
 //!
-//! The data of each rule is distributed over the stores that the rule allows, on top of the data of other rules, so that
-//! the stores fill up evenly. A store is limited to one replica of each Region and to the space on its disk, and a
-//! failure domain to its share of each Region's replicas.
+//! The data of each rule is distributed over the stores that the rule allows, on top of the data of other
+//! rules, so that the stores fill up evenly. A store is limited to one replica of each Region and to the
+//! space on its disk, and a failure domain to its share of each Region's replicas.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,16 +20,16 @@ use crate::refusal::Refusal;
 use crate::rules::{ResolvedList, ResolvedRule, ResolvedRules};
 use crate::store_map::StoreMap;
 
-/// Rule lists that count for the targets. This limits the time to compute them. Further lists are left out, those with the
-/// least data first.
+/// Rule lists that count for the targets. This limits the time to compute them. Further lists are left out,
+/// those with the least data first.
 const LISTS_MAX: usize = 256;
 
 /// A store is overfilled beyond this ratio to its target size, plus this many Regions.
 const OVERFILLED_RATIO: f64 = 1.1;
 const OVERFILLED_REGIONS: f64 = 8.0;
 
-/// The targets of all stores. They are kept until the stores, the rule lists or the weights change, or more than
-/// 1 % of the data changes or gets another list.
+/// The targets of all stores. They are kept until the stores, the rule lists or the weights change, or more
+/// than 1 % of the data changes or gets another list.
 #[derive(Debug, Default)]
 pub(crate) struct Targets {
     basis: Basis,
@@ -58,7 +58,8 @@ struct Basis {
 struct Participant {
     id: StoreId,
     slot: StoreSlot,
-    /// False when the store gets no part of the data, because it is being removed or is set aside for hot Regions.
+    /// False when the store gets no part of the data, because it is being removed or is set aside for hot
+    /// Regions.
     stays: bool,
     region_weight: Weight,
     leader_weight: Weight,
@@ -83,8 +84,8 @@ struct Goal {
 /// Stores that exchange replicas.
 #[derive(Default)]
 struct Pool {
-    /// Size of their data after all running operators are done. Includes stores that are being removed, because their data
-    /// will move to the others.
+    /// Size of their data after all running operators are done. Includes stores that are being removed,
+    /// because their data will move to the others.
     held_kib: u64,
     goals: Vec<Goal>,
 }
@@ -101,11 +102,11 @@ impl Targets {
         }
     }
 
-    /// The target sizes in KiB of the stores that take part in the balance now. Each list has the stores that exchange
-    /// replicas, ordered by ID.
+    /// The target sizes in KiB of the stores that take part in the balance now. Each list has the stores that
+    /// exchange replicas, ordered by ID.
     ///
-    /// These are the stores that are Up, connected and not busy, without `excluded`. The others keep what they hold. So the
-    /// targets are scaled to the data that is there to be shared.
+    /// These are the stores that are Up, connected and not busy, without `excluded`. The others keep what
+    /// they hold. So the targets are scaled to the data that is there to be shared.
     pub fn by_pool(
         &self,
         cluster: &Cluster,
@@ -135,8 +136,8 @@ impl Targets {
         all.find(|(id, _)| *id == store).map(|(_, kib)| kib)
     }
 
-    /// Number of Regions that the store should lead. None when the rules do not limit the leaders, so that they are even by
-    /// weight.
+    /// Number of Regions that the store should lead. None when the rules do not limit the leaders, so that
+    /// they are even by weight.
     pub fn leaders(&self, store: StoreId) -> Option<u64> {
         self.leader_share(store).filter(|_| self.basis.rules.limit_leaders())
     }
@@ -151,8 +152,9 @@ impl Targets {
         self.goal(store).is_some_and(|goal| cluster.virtual_weight_kib(store) < below_band(goal.kib as u64))
     }
 
-    /// True when the store is so far above its target size that its size counts more than its load. `region_kib` is the size
-    /// of the Region in question, because a small store cannot be balanced more finely.
+    /// True when the store is so far above its target size that its size counts more than its load.
+    /// `region_kib` is the size of the Region in question, because a small store cannot be balanced more
+    /// finely.
     pub fn is_overfilled(&self, cluster: &Cluster, store: StoreId, region_kib: u64) -> bool {
         let is_above = |goal: &Goal| {
             let most = goal.kib * OVERFILLED_RATIO + region_kib as f64 * OVERFILLED_REGIONS;
@@ -162,8 +164,9 @@ impl Targets {
         known.is_some_and(|known| self.goal(store).is_some_and(is_above) || !cluster.has_room(known, 0))
     }
 
-    /// The stores that share load, with their capacities. Load that follows the leaders is shared by the leader weights, and
-    /// all other load like the data, so that the balance of load agrees with those of leaders and sizes.
+    /// The stores that share load, with their capacities. Load that follows the leaders is shared by the
+    /// leader weights, and all other load like the data, so that the balance of load agrees with those of
+    /// leaders and sizes.
     pub fn capacities(&self, cluster: &Cluster, now: Time) -> Vec<(StoreId, Capacity)> {
         let includes_tiflash = cluster.config.scheduler_settings.hot_balance.includes_tiflash;
         let mut of_pools: BTreeMap<usize, f64> = BTreeMap::new();
@@ -220,7 +223,8 @@ impl Targets {
         self.goals.iter().filter_map(weight).collect()
     }
 
-    /// Why a store that serves has no target. None if it has one, or if the rules that allow it have no Regions.
+    /// Why a store that serves has no target. None if it has one, or if the rules that allow it have no
+    /// Regions.
     pub fn exclusion(&self, cluster: &Cluster, store: &Store) -> Option<Refusal> {
         let (id, slot) = (store.meta.id, cluster.index.slot_of(store.meta.id)?);
         let lacked = |rule: &ResolvedRule| {
@@ -236,8 +240,8 @@ impl Targets {
         Some(&self.goals[self.goals.binary_search_by_key(&store, |goal| goal.store).ok()?])
     }
 
-    /// The same number for all stores between which the rules let leaderships move, directly or over other stores. None for a
-    /// store that has no target yet.
+    /// The same number for all stores between which the rules let leaderships move, directly or over other
+    /// stores. None for a store that has no target yet.
     pub fn leader_pool(&self, store: StoreId) -> Option<usize> {
         self.leader_pools.get(store).copied()
     }
@@ -260,8 +264,9 @@ impl Basis {
         let participants = cluster.stores.iter().filter_map(|store| {
             let id = store.meta.id;
             let stays = store.state() == StoreState::Up;
-            // The data of a store that is down is replaced elsewhere. A new planner follows the record here. Otherwise, it would
-            // move replicas until the store counts as down again, and then move them back.
+            // The data of a store that is down is replaced elsewhere. A new planner follows the record here.
+            // Otherwise, it would move replicas until the store counts as down again, and then move them
+            // back.
             let is_down = matches!(
                 store.health(now, config),
                 StoreHealth::Down | StoreHealth::DownOnRecord | StoreHealth::Awaited(OnRecord::Down)
@@ -276,7 +281,8 @@ impl Basis {
                 stays: stays && !is_set_aside(store),
                 region_weight: store.weights.region,
                 leader_weight: if has_leaders { store.weights.leader } else { Weight(0) },
-                // The balance tolerates a store above its target within the band. The disk must not be too full even then.
+                // The balance tolerates a store above its target within the band. The disk must not be too
+                // full even then.
                 disk_kib: cluster.disk_cap_kib(store).map_or(u64::MAX, below_band),
             })
         });
@@ -290,8 +296,8 @@ impl Basis {
         }
     }
 
-    /// Takes over the cluster's rules if they differ for few Regions. Computing the targets reads all Regions, which is too
-    /// much for each new table.
+    /// Takes over the cluster's rules if they differ for few Regions. Computing the targets reads all
+    /// Regions, which is too much for each new table.
     fn follow_rules(&mut self, cluster: &Cluster) {
         if Arc::ptr_eq(&self.rules, &cluster.rules) {
             return;
@@ -313,7 +319,8 @@ impl Basis {
 
     /// True when the targets of the other basis, which `target_kib` returns, still apply.
     fn is_like(&self, other: &Basis, target_kib: impl Fn(StoreId) -> u64) -> bool {
-        // The room on a nearly full disk changes all the time. 1 % of what a store holds is too little to matter.
+        // The room on a nearly full disk changes all the time. 1 % of what a store holds is too little to
+        // matter.
         let crumb_kib = other.kib / 100 / other.stores.len().max(1) as u64;
         Arc::ptr_eq(&self.rules, &other.rules)
             && self.spreads_replicas == other.spreads_replicas
@@ -332,7 +339,8 @@ impl Participant {
     fn is_like(&self, other: &Participant, crumb_kib: u64, target_kib: u64) -> bool {
         let key = |p: &Participant| (p.id, p.stays, p.region_weight, p.leader_weight);
         let is_same_room = self.disk_kib.abs_diff(other.disk_kib) <= crumb_kib;
-        // Compactions change the room on every disk. That only matters where the room is about to limit the target.
+        // Compactions change the room on every disk. That only matters where the room is about to limit the
+        // target.
         let is_ample = below_band(self.disk_kib.min(other.disk_kib)) > target_kib;
         key(self) == key(other) && (is_ample || is_same_room || is_close(self.disk_kib, other.disk_kib))
     }
@@ -422,11 +430,11 @@ fn share_out_by_reach(recipients: Vec<Recipient>, mut demands: Vec<Demand>) -> V
     share_out(&recipients, &demands)
 }
 
-/// The stores that the rule allows, by the widest location label that separates them. Each store is an index in
-/// `basis.stores`.
+/// The stores that the rule allows, by the widest location label that separates them. Each store is an index
+/// in `basis.stores`.
 ///
-/// A store that lacks the label counts as near to all others. If these have enough locations for all replicas, its replicas
-/// move there, so it is left out. Otherwise, nothing separates the stores.
+/// A store that lacks the label counts as near to all others. If these have enough locations for all
+/// replicas, its replicas move there, so it is left out. Otherwise, nothing separates the stores.
 fn domains_of(list: &ResolvedList, rule: &ResolvedRule, basis: &Basis) -> Vec<Vec<usize>> {
     let (stores, replicas) = (&basis.stores, compared_replicas(list, rule));
     let allowed: Vec<usize> = (0..stores.len()).filter(|at| rule.allows(stores[*at].slot)).collect();
@@ -452,8 +460,8 @@ fn domains_of(list: &ResolvedList, rule: &ResolvedRule, basis: &Basis) -> Vec<Ve
     separated.unwrap_or_else(|| vec![allowed])
 }
 
-/// Number of replicas of each Region that should be in different locations, including those of this rule. The locations of
-/// TiKV and TiFlash are not compared with each other.
+/// Number of replicas of each Region that should be in different locations, including those of this rule. The
+/// locations of TiKV and TiFlash are not compared with each other.
 fn compared_replicas(list: &ResolvedList, rule: &ResolvedRule) -> usize {
     let is_compared = |other: &&ResolvedRule| {
         // The stores of a rule are usually all reserved in the same way, so one store of each rule is enough.
@@ -463,7 +471,8 @@ fn compared_replicas(list: &ResolvedList, rule: &ResolvedRule) -> usize {
     list.rules.iter().filter(is_compared).fold(0, |sum: usize, other| sum.saturating_add(other.count))
 }
 
-/// The replicas of all Regions with this rule, which have this size. `domains` are the stores that can take them.
+/// The replicas of all Regions with this rule, which have this size. `domains` are the stores that can take
+/// them.
 fn size_demand(rule: &ResolvedRule, kib: f64, domains: Vec<Vec<usize>>) -> Demand {
     let count = domains.len().max(1);
     let (least, most) = (rule.count / count, rule.count.div_ceil(count));
@@ -475,8 +484,8 @@ fn size_demand(rule: &ResolvedRule, kib: f64, domains: Vec<Vec<usize>>) -> Deman
     }
 }
 
-/// Joins the pools of these stores. Each store refers to another one of its pool with a lower index, and the first one to
-/// itself.
+/// Joins the pools of these stores. Each store refers to another one of its pool with a lower index, and the
+/// first one to itself.
 fn join(pools: &mut [usize], stores: &[usize]) {
     for pair in stores.windows(2) {
         let (one, other) = (root(pools, pair[0]), root(pools, pair[1]));

@@ -1,5 +1,5 @@
-//! Distributes amounts over stores by water-filling: each amount raises the lowest levels first, on top of the amounts
-//! that are already placed. The level of a store is its load divided by its weight.
+//! Distributes amounts over stores by water-filling: each amount raises the lowest levels first, on top of
+//! the amounts that are already placed. The level of a store is its load divided by its weight.
 
 /// Rounds over all amounts. Most clusters need 2 to 4.
 const ROUNDS_MAX: usize = 32;
@@ -30,8 +30,9 @@ pub(super) struct Demand {
     pub domains: Vec<Vec<usize>>,
 }
 
-/// Distributes all demands, and returns the load of each store. A later demand fills the gaps that earlier ones have left,
-/// so those with the fewest stores should come first. What the limits do not allow is not shared out.
+/// Distributes all demands, and returns the load of each store. A later demand fills the gaps that earlier
+/// ones have left, so those with the fewest stores should come first. What the limits do not allow is not
+/// shared out.
 pub(super) fn share_out(recipients: &[Recipient], demands: &[Demand]) -> Vec<f64> {
     let total: f64 = demands.iter().map(|demand| demand.amount).sum();
     let mut loads = vec![0.0; recipients.len()];
@@ -149,8 +150,9 @@ impl<'a> Domain<'a> {
     }
 }
 
-/// The level at which the domains take this amount together, or the highest level if they cannot take it all. The sum
-/// consists of straight pieces, so that the search jumps to the right level once it has found its piece.
+/// The level at which the domains take this amount together, or the highest level if they cannot take it all.
+/// The sum consists of straight pieces, so that the search jumps to the right level once it has found its
+/// piece.
 fn level_of(amount: f64, domains: &[Domain<'_>]) -> f64 {
     let parts = || domains.iter().flat_map(|domain| domain.parts).filter(|part| part.weight > 0.0);
     let taken = |level: f64| {

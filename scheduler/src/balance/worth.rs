@@ -1,7 +1,7 @@
 //! Decides whether a plan gains enough for the bytes that it moves.
 
-/// The balance ignores a store that is this close to its target, in per mille of the target. Reported sizes vary by as
-/// much from one minute to the next.
+/// The balance ignores a store that is this close to its target, in per mille of the target. Reported sizes
+/// vary by as much from one minute to the next.
 pub(super) const ENTER_PER_MILLE: i64 = 30;
 /// At most this many bytes may move for each byte that brings a store closer to that band.
 const BYTES_PER_GAIN: i64 = 100;
@@ -19,7 +19,8 @@ pub(super) struct SizeChange {
     pub after_kib: i64,
 }
 
-/// True when the plan brings at least one store close enough to its band, and moves few enough bytes for that.
+/// True when the plan brings at least one store close enough to its band, and moves few enough bytes for
+/// that.
 pub(super) fn is_worth(stores: &[SizeChange], moved_kib: i64) -> bool {
     let falls = stores.iter().map(|c| {
         let before = beyond_band(c.before_kib, c.target_kib);

@@ -8,20 +8,20 @@ use crate::model::{Peer, PeerId, PeerRole};
 use crate::operator::{Cause, TargetRole};
 use crate::placement::{PeerFit, Place, RegionFit, Surplus};
 
-/// While `enable-remove-extra-replica` is off, surplus learners stay. A Region with more of them than this waits for
-/// one to catch up, because each new learner costs a snapshot.
+/// While `enable-remove-extra-replica` is off, surplus learners stay. A Region with more of them than this
+/// waits for one to catch up, because each new learner costs a snapshot.
 const LEFTOVERS_MAX: usize = 1;
 
 type Fixes = SmallVec<[PlacementFix; 4]>;
 
 /// All repairs, the most urgent first.
 ///
-/// Surplus peers go first, for two reasons: one of them may be on the only store that could take the new replica, and a
-/// learner that does not work would keep the Region waiting forever. Peers that are down go before peers whose store is
-/// offline.
+/// Surplus peers go first, for two reasons: one of them may be on the only store that could take the new
+/// replica, and a learner that does not work would keep the Region waiting forever. Peers that are down go
+/// before peers whose store is offline.
 ///
-/// A Region that other rules cut is split before anything else, except that lost replicas are replaced. Its other repairs
-/// would be for the rules of its first key only.
+/// A Region that other rules cut is split before anything else, except that lost replicas are replaced. Its
+/// other repairs would be for the rules of its first key only.
 pub(super) fn fixes(fit: &RegionFit, config: &Config) -> Fixes {
     let mut fixes = Fixes::new();
     if fit.is_joint() {
@@ -123,7 +123,8 @@ fn replace(fit: &RegionFit, role: PeerRole, cause: Cause, fixes: &mut Fixes) {
     for p in fit.peers().iter().filter(|p| p.peer.role == role) {
         let learner = |rule| if role == PeerRole::Voter { ready(fit, rule) } else { None };
         match (p.place, p.rule) {
-            // A lost learner protects nothing, and its store may be the only one that the rule allows, as with one TiFlash.
+            // A lost learner protects nothing, and its store may be the only one that the rule allows, as
+            // with one TiFlash.
             (Place::ToReplace(Cause::ReplaceDownPeer), _)
                 if role == PeerRole::Learner
                     && cause == Cause::ReplaceDownPeer
@@ -142,8 +143,8 @@ fn replace(fit: &RegionFit, role: PeerRole, cause: Cause, fixes: &mut Fixes) {
     }
 }
 
-/// Fills the places without a peer: those of voters, or those of learners. Witnesses come last, because they could take the
-/// only store that is left for the data.
+/// Fills the places without a peer: those of voters, or those of learners. Witnesses come last, because they
+/// could take the only store that is left for the data.
 fn fill(fit: &RegionFit, votes: bool, fixes: &mut Fixes) {
     let rules =
         |is_witness| fit.rules().iter().enumerate().filter(move |(_, of)| of.is_witness == is_witness);

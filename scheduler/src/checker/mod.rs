@@ -59,7 +59,8 @@ impl PlacementFix {
             PlacementFix::Replace { learner: None, old, cause, rule } => (
                 rule,
                 match cause {
-                    // A replica on a store that its rule does not allow says nothing about where the new one belongs.
+                    // A replica on a store that its rule does not allow says nothing about where the new one
+                    // belongs.
                     Cause::ReplaceDownPeer | Cause::ReplaceMisplacedPeer => Vacancy::Lost(old.store),
                     Cause::ImproveLocation => Vacancy::Crowded(old.store),
                     _ => Vacancy::Leaving(old.store),
@@ -116,7 +117,8 @@ impl PlacementFix {
         }
     }
 
-    /// Whether the fix moves a replica off a draining store. One drain that is blocked must not hold up another.
+    /// Whether the fix moves a replica off a draining store. One drain that is blocked must not hold up
+    /// another.
     const fn drains(&self) -> bool {
         matches!(self, PlacementFix::Replace { cause: Cause::ReplaceOfflinePeer, .. })
     }
@@ -151,15 +153,15 @@ impl PlacementFix {
     }
 }
 
-/// The most urgent repair that is not switched off. None when the Region satisfies its rules. If all are switched off,
-/// the most urgent one is returned, so that the reason can be reported.
+/// The most urgent repair that is not switched off. None when the Region satisfies its rules. If all are
+/// switched off, the most urgent one is returned, so that the reason can be reported.
 pub(crate) fn next_fix(region: &RegionView, cluster: &Cluster, now: Time) -> Option<PlacementFix> {
     next_fixes(region, cluster, now).first().copied()
 }
 
-/// The repair of `next_fix`, and behind it the most urgent one of each other rule, further drains, and all repairs that
-/// belong to no rule. They may start if the first one has to wait, so a rule that too few stores match stops no other.
-/// The removal of damaged replicas comes first, and the split at labels last.
+/// The repair of `next_fix`, and behind it the most urgent one of each other rule, further drains, and all
+/// repairs that belong to no rule. They may start if the first one has to wait, so a rule that too few stores
+/// match stops no other. The removal of damaged replicas comes first, and the split at labels last.
 pub(crate) fn next_fixes(region: &RegionView, cluster: &Cluster, now: Time) -> SmallVec<[PlacementFix; 2]> {
     let fit = cluster.fit(region, &[], now);
     let mut next = if fit.is_satisfied() { SmallVec::new() } else { repairs(region, &fit, cluster) };

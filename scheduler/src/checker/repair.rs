@@ -17,7 +17,8 @@ use crate::operator::{Cause, OperatorController, OperatorKind, OperatorPlan, Ste
 use crate::refusal::Refusal;
 use crate::rules::ResolvedRule;
 
-/// Maximum number of keys at which an operator splits a Region. The parts are split further by their own operators.
+/// Maximum number of keys at which an operator splits a Region. The parts are split further by their own
+/// operators.
 const SPLIT_KEYS_MAX: usize = 1_024;
 
 /// Checks a Region without an operator, and starts its repair if possible.
@@ -51,9 +52,10 @@ pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: us
     }
 }
 
-/// Starts the first repair that need not wait. While a lost or missing voter waits for a store, no learner is added: its
-/// snapshot would delay the voter by minutes, and the Region could lose its majority. No witness is added while any voter
-/// waits, even for a drain, because it could take the store that the voter waits for.
+/// Starts the first repair that need not wait. While a lost or missing voter waits for a store, no learner is
+/// added: its snapshot would delay the voter by minutes, and the Region could lose its majority. No witness
+/// is added while any voter waits, even for a drain, because it could take the store that the voter waits
+/// for.
 fn repair_or_note(
     control: &mut OperatorController,
     now: Time,
@@ -127,7 +129,8 @@ fn repair(
     Ok(())
 }
 
-/// The steps of a fix. A new peer still has ID 0. The reasons of stores that refuse the new peer are added to `stores`.
+/// The steps of a fix. A new peer still has ID 0. The reasons of stores that refuse the new peer are added to
+/// `stores`.
 pub(crate) fn steps_of(
     fix: PlacementFix,
     cluster: &Cluster,
@@ -143,7 +146,8 @@ pub(crate) fn steps_of(
             cluster.rules_of(view).rules.get(opening.rule).is_some_and(|rule| rule.is_witness)
         };
         let peer = |store, filled| Peer {
-            // The peer that changes its rule may have to drop its data, or may have none. The new one has it then.
+            // The peer that changes its rule may have to drop its data, or may have none. The new one has it
+            // then.
             is_witness: is_witness(opening) && is_witness(filled),
             ..Peer::learner(PeerId(0), store)
         };
@@ -238,8 +242,8 @@ fn check_switch(
     cluster.witness_switches.check(region, now, cluster.config.switch_witness_interval_ms)
 }
 
-/// The steps that replace `old` by `new` in a repair. If `old` is the leader, a voter that the rules want to lead takes
-/// over. If the rules want `new` to lead, and it cannot, another voter leads for a while.
+/// The steps that replace `old` by `new` in a repair. If `old` is the leader, a voter that the rules want to
+/// lead takes over. If the rules want `new` to lead, and it cannot, another voter leads for a while.
 pub(crate) fn replacement(
     cluster: &Cluster,
     now: Time,
@@ -255,8 +259,8 @@ pub(crate) fn replacement(
     Ok(steps)
 }
 
-/// The steps that replace `old` by `new`. If `old` is the leader, `next_leader` takes over, or `new` when `next_leader`
-/// is none. The error says why the store of `new` may not have the leader then.
+/// The steps that replace `old` by `new`. If `old` is the leader, `next_leader` takes over, or `new` when
+/// `next_leader` is none. The error says why the store of `new` may not have the leader then.
 pub(crate) fn replace_steps(
     cluster: &Cluster,
     now: Time,

@@ -1,6 +1,7 @@
-//! Spreads the sending of snapshots over the stores during a drain. A snapshot is sent by the Region's leader, so if a
-//! few stores lead most Regions of the drained store, their bandwidth would limit the drain while other stores are idle.
-//! Traffic between zones is billed, so the leaving store sends to its own zone as far as its bandwidth reaches.
+//! Spreads the sending of snapshots over the stores during a drain. A snapshot is sent by the Region's
+//! leader, so if a few stores lead most Regions of the drained store, their bandwidth would limit the drain
+//! while other stores are idle. Traffic between zones is billed, so the leaving store sends to its own zone
+//! as far as its bandwidth reaches.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,8 +16,9 @@ use crate::operator::Step;
 /// A smaller snapshot is not worth two leader transfers to keep it within its zone.
 const NEAR_SNAPSHOT_KIB_MIN: u64 = 20 << 10;
 
-/// Orders the Regions at the start of a turn that only wait for a drain. Regions whose stores all hold many of the others
-/// come first. A store that holds few of them can send no others, so it would be idle at the end if its Regions went first.
+/// Orders the Regions at the start of a turn that only wait for a drain. Regions whose stores all hold many
+/// of the others come first. A store that holds few of them can send no others, so it would be idle at the
+/// end if its Regions went first.
 pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
     let index = &cluster.index;
     let stores = |slot| index.replicas(slot).into_iter().map(|(store, _)| index.store_id(store));
@@ -42,8 +44,8 @@ pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
     }
 }
 
-/// Changes the steps that replace `old` if its store is leaving, and the store that would send the snapshot is loaded or in
-/// another zone.
+/// Changes the steps that replace `old` if its store is leaving, and the store that would send the snapshot
+/// is loaded or in another zone.
 pub(super) fn relieve_sender(
     cluster: &Cluster,
     now: Time,

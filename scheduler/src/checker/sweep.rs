@@ -1,5 +1,6 @@
-//! Checks all Regions in turn, like tikv/pd's patrol. Heartbeats and lost stores put Regions into the repair queue
-//! immediately, so the sweep only has to find the rest, for example after a change of placement rules or a failover.
+//! Checks all Regions in turn, like tikv/pd's patrol. Heartbeats and lost stores put Regions into the repair
+//! queue immediately, so the sweep only has to find the rest, for example after a change of placement rules
+//! or a failover.
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,8 @@ use crate::rules::ListNo;
 
 /// A slow sweep over all Regions takes this many calls.
 const SWEEP_CALLS: usize = 1_200;
-/// Mean time between two of these calls, in ms. Each change of a rule causes a tick, and must not change the pace.
+/// Mean time between two of these calls, in ms. Each change of a rule causes a tick, and must not change the
+/// pace.
 pub(crate) const SWEEP_STEP_MS: u64 = 500;
 /// Neighbours with a border among them are halved until they are this few, and then looked up one by one.
 const HALVED_MIN: usize = 8;
@@ -102,8 +104,8 @@ impl Sweep {
     }
 }
 
-/// With `keeps_stuck`, Regions for which no store was found still have their turn after all others. After a change of the
-/// rules, a store may be found, so they are tried again soon.
+/// With `keeps_stuck`, Regions for which no store was found still have their turn after all others. After a
+/// change of the rules, a store may be found, so they are tried again soon.
 fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now: Time, keeps_stuck: bool) {
     let of_all = shared_list(cluster, slots);
     if of_all.is_none() && slots.len() > 1 {
@@ -134,7 +136,8 @@ fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now
     }
 }
 
-/// The rule list of these neighbours, if neither rules nor labels have a border among them or inside one of them.
+/// The rule list of these neighbours, if neither rules nor labels have a border among them or inside one of
+/// them.
 fn shared_list(cluster: &Cluster, slots: &[Slot]) -> Option<ListNo> {
     let start_key = cluster.index.start_key(*slots.first()?);
     let end_key = cluster.index.range(*slots.last()?).end_key;
@@ -143,8 +146,8 @@ fn shared_list(cluster: &Cluster, slots: &[Slot]) -> Option<ListNo> {
     (!crosses).then(|| cluster.rules.list_no(&start_key))
 }
 
-/// A quick check that finds most healthy Regions without a copy of what is known about them. False does not say that
-/// the Region needs a repair.
+/// A quick check that finds most healthy Regions without a copy of what is known about them. False does not
+/// say that the Region needs a repair.
 fn is_healthy(cluster: &Cluster, slot: Slot, list: ListNo, keeps_voters: &[bool]) -> bool {
     let index = &cluster.index;
     let Some(voters) = index.plain_voters(slot).filter(|_| !index.counters(slot).has(flag::UNHEALTHY_PEERS))

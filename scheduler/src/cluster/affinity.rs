@@ -1,5 +1,5 @@
-//! Affinity groups: Regions whose voters belong on the same stores. The balance leaves these Regions alone while the stores of
-//! their group work, and `schedulers/gather_groups.rs` moves them there.
+//! Affinity groups: Regions whose voters belong on the same stores. The balance leaves these Regions alone
+//! while the stores of their group work, and `schedulers/gather_groups.rs` moves them there.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use crate::model::{RegionId, StoreId, StoreState, Time};
 use crate::refusal::Refusal;
 use crate::rules::{AffinityGroup, LabelRule};
 
-/// A group waits this long for a store that does not work, in ms. Then the balance may move its Regions, and the group gets
-/// other stores.
+/// A group waits this long for a store that does not work, in ms. Then the balance may move its Regions, and
+/// the group gets other stores.
 const WAIT_MS: u64 = 600_000;
 
 /// Whether stores can have the Regions of a group. A higher value is worse.
@@ -65,7 +65,8 @@ impl GroupStores {
             }
             let lasting = before.filter(|part| part.availability != Availability::Available);
             let since = lasting.map_or(now, |part| part.since);
-            // The replicas of a store that is down are replaced, so that the group needs another store at once.
+            // The replicas of a store that is down are replaced, so that the group needs another store at
+            // once.
             let is_lost = store.state() != StoreState::Up || store.health(now, &cluster.config).is_dead();
             let is_final = is_lost || now.ms_since(since) >= WAIT_MS;
             let availability = if is_final { Availability::Expired } else { Availability::Degraded };
@@ -112,7 +113,8 @@ impl Cluster {
         if self.uses_groups() { self.labels.group_rule(range) } else { None }
     }
 
-    /// Checks that no affinity group keeps a Region with this key range on its stores. The error is `LabelForbids`.
+    /// Checks that no affinity group keeps a Region with this key range on its stores. The error is
+    /// `LabelForbids`.
     pub fn check_affinity(&self, region: RegionId, range: &KeyRange) -> Result<(), Refusal> {
         let keeps = |rule: &&LabelRule| {
             let stores = rule.affinity.as_ref().map_or(&[][..], |group| &group.stores);

@@ -5,9 +5,10 @@ use super::{Cluster, Store, may_lead};
 use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
-/// Chooses the next leader when `leaving` stops leading: a healthy voter that the rules want to lead, if there is one.
-/// Among these, the idlest store comes first if the Region has load, and then the one that will have the fewest leaders for its
-/// weight. A store that may reject the leadership is the last resort. The error is `NoLeaderTarget`.
+/// Chooses the next leader when `leaving` stops leading: a healthy voter that the rules want to lead, if
+/// there is one. Among these, the idlest store comes first if the Region has load, and then the one that will
+/// have the fewest leaders for its weight. A store that may reject the leadership is the last resort. The
+/// error is `NoLeaderTarget`.
 pub(crate) fn choose_leader(
     cluster: &Cluster,
     region: &RegionView,
@@ -46,8 +47,8 @@ pub(crate) fn choose_fitting_leader(
     if fits { Ok(chosen) } else { Err(Refusal::NoLeaderTarget(region.meta.id)) }
 }
 
-/// Like `choose_leader`, but falls back to a store that only sends heartbeats, even if it is leaving or busy. Such a
-/// leader for a while is better than a joint state that stays. The error is `NoLeaderTarget`.
+/// Like `choose_leader`, but falls back to a store that only sends heartbeats, even if it is leaving or busy.
+/// Such a leader for a while is better than a joint state that stays. The error is `NoLeaderTarget`.
 pub(crate) fn choose_any_leader(
     cluster: &Cluster,
     region: &RegionView,

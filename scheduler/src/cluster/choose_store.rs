@@ -12,12 +12,12 @@ use crate::placement::{self, PeerFit, RegionFit};
 use crate::refusal::{Refusal, RefusalKind};
 use crate::rules::{ResolvedRule, RuleName};
 
-/// How good a store is for a new replica: the crowding of its location, a full disk, a store outside the affinity group, its
-/// load with a hot Region, and its size after the move. The lowest rank is the best.
+/// How good a store is for a new replica: the crowding of its location, a full disk, a store outside the
+/// affinity group, its load with a hot Region, and its size after the move. The lowest rank is the best.
 type StoreRank = (u64, bool, bool, u64, u64);
 
-/// A store counts as larger by one Region for each replica of the Region's table that it has beyond the mean, up to this many.
-/// So the table decides among stores of about the same size.
+/// A store counts as larger by one Region for each replica of the Region's table that it has beyond the mean,
+/// up to this many. So the table decides among stores of about the same size.
 const TABLE_REGIONS_MAX: f64 = 2.0;
 
 /// Why a Region needs a new replica.
@@ -57,9 +57,9 @@ impl From<Vacancy> for Opening {
     }
 }
 
-/// Checks whether a working replica may move from `old` to `new`. The rule of the replica must allow the new store, and
-/// the replica must not come closer to another replica of its Region, by location labels. The error is `BreaksRules`,
-/// `Exclusive`, `RuleForbids` or `SharesLocation`.
+/// Checks whether a working replica may move from `old` to `new`. The rule of the replica must allow the new
+/// store, and the replica must not come closer to another replica of its Region, by location labels. The
+/// error is `BreaksRules`, `Exclusive`, `RuleForbids` or `SharesLocation`.
 pub(crate) fn check_move(
     cluster: &Cluster,
     region: &RegionView,
@@ -87,8 +87,8 @@ pub(crate) fn check_move(
     check_nearness(cluster, rule, cluster.neighbours(&fit, list, rule), (from, to))
 }
 
-/// The first of `holders` to which a replica comes closer when it moves between two stores. Also returns the index of the
-/// location label that differed before the move.
+/// The first of `holders` to which a replica comes closer when it moves between two stores. Also returns the
+/// index of the location label that differed before the move.
 pub(crate) fn comes_nearer(
     rule: &ResolvedRule,
     mut holders: impl Iterator<Item = StoreSlot>,
@@ -126,13 +126,14 @@ fn shares_location(
 }
 
 /// Chooses the store for one more replica of the Region, among those that its rule allows. The least crowded
-/// location comes first, then stores whose disks have room, then those of the Region's affinity group, then idle ones for a hot
-/// Region, and then the smallest. The reasons of refused stores are added to `refused`. Only with `NoTarget` does it name all stores.
-/// If no store may take the replica, even later, those of the [`LastResort`] are tried.
+/// location comes first, then stores whose disks have room, then those of the Region's affinity group, then
+/// idle ones for a hot Region, and then the smallest. The reasons of refused stores are added to `refused`.
+/// Only with `NoTarget` does it name all stores. If no store may take the replica, even later, those of the
+/// [`LastResort`] are tried.
 ///
 /// # Errors
-/// - `MovesInFlight` or `StoreLimit`, if a store may take the replica later. The error is that of the store that is
-///   ready first.
+/// - `MovesInFlight` or `StoreLimit`, if a store may take the replica later. The error is that of the store
+///   that is ready first.
 /// - The reason of a store in a better location, if it may take the replica soon.
 /// - `NoTarget` otherwise.
 pub(crate) fn choose_store(
@@ -275,8 +276,8 @@ fn choose_as(
     }
 }
 
-/// By how many Regions each store counts as larger for the replicas that it has of the Region's table. Only the differences
-/// between stores matter.
+/// By how many Regions each store counts as larger for the replicas that it has of the Region's table. Only
+/// the differences between stores matter.
 fn table_excess<'a>(
     cluster: &'a Cluster,
     region: &RegionView,
@@ -306,8 +307,8 @@ fn table_excess<'a>(
     }
 }
 
-/// True when the new replica replaces the leader, and no other voter can take over. The move then finishes only on a store
-/// that may lead.
+/// True when the new replica replaces the leader, and no other voter can take over. The move then finishes
+/// only on a store that may lead.
 fn must_lead(cluster: &Cluster, region: &RegionView, vacancy: Vacancy, now: Time) -> bool {
     vacancy.store() == Some(region.leader.store)
         && choose_leader(cluster, region, region.leader.id, now).is_err()
@@ -334,8 +335,8 @@ pub(crate) fn check_opening(
     place.check_location(cluster, slot)
 }
 
-/// The name of one of the Region's rules. Equal rules of different key ranges share a resolved rule, which has the name of
-/// only the first one.
+/// The name of one of the Region's rules. Equal rules of different key ranges share a resolved rule, which
+/// has the name of only the first one.
 fn rule_name(cluster: &Cluster, region: &RegionView, nth: usize) -> Arc<RuleName> {
     Arc::new(cluster.rules.written().name_at(&region.meta.start_key, nth))
 }
@@ -367,8 +368,9 @@ fn needed_store(rule: &ResolvedRule, name: &RuleName, location: Option<String>) 
     format!("placement rule {name} needs another store{labels}{location}{otherwise}").into()
 }
 
-/// The stores of the replicas that stay. A store that is down for good does not count: its replica protects nothing, so
-/// the new one may be in the same location. Neither does a replica that leaves because of its rule.
+/// The stores of the replicas that stay. A store that is down for good does not count: its replica protects
+/// nothing, so the new one may be in the same location. Neither does a replica that leaves because of its
+/// rule.
 fn others(cluster: &Cluster, fit: &RegionFit, vacancy: Vacancy) -> Vec<StoreSlot> {
     let leaves = placement::Place::ToReplace(Cause::ReplaceMisplacedPeer);
     let stays = |p: &&PeerFit| {
@@ -409,7 +411,8 @@ impl VacantPlace<'_> {
         }
     }
 
-    /// Describes a location that passes `check_location`, as a clause that follows "a store". None when all locations pass.
+    /// Describes a location that passes `check_location`, as a clause that follows "a store". None when all
+    /// locations pass.
     fn needed_location(&self, cluster: &Cluster) -> Option<String> {
         match self.vacancy {
             Vacancy::Leaving(store) => {

@@ -1,5 +1,5 @@
-//! Keeps leaders off a store that crashes again and again, because each crash costs all its Regions an election. It also
-//! counts a store's failures for the health status.
+//! Keeps leaders off a store that crashes again and again, because each crash costs all its Regions an
+//! election. It also counts a store's failures for the health status.
 
 use crate::model::{StoreId, Time};
 use crate::refusal::Refusal;
@@ -9,7 +9,8 @@ const FORGIVEN_MS: u64 = 600_000;
 /// The wait after the second crash in ms. It doubles with each further one, up to 16 min.
 const WAIT_MS: u64 = 60_000;
 const DOUBLINGS_MAX: u64 = 4;
-/// A store flaps if it has failed this often within [`FLAPPING_MS`], and has not run for [`FORGIVEN_MS`] since.
+/// A store flaps if it has failed this often within [`FLAPPING_MS`], and has not run for [`FORGIVEN_MS`]
+/// since.
 const FLAPPING_MIN: usize = 3;
 const FLAPPING_MS: u64 = 3_600_000;
 const FAILURES_MAX: usize = 100;
@@ -24,8 +25,8 @@ pub(crate) struct Crashes {
     /// The end of the wait after the last one.
     trusted_at: Time,
     is_waiting: bool,
-    /// When the store was last allowed to stop, since its last heartbeat. Tools end an eviction as soon as the new process
-    /// listens, which can be before its first heartbeat.
+    /// When the store was last allowed to stop, since its last heartbeat. Tools end an eviction as soon as
+    /// the new process listens, which can be before its first heartbeat.
     planned_until: Option<Time>,
     /// When the store came back from its latest crashes and unplanned silences, the oldest first.
     failures: Vec<Time>,

@@ -1,14 +1,15 @@
-//! The replicas that stores report as damaged. TiKV names the Regions that overlap a corrupt SST file in each heartbeat. It
-//! deletes the file once none of them is left on the store, and panics if that takes longer than an hour. It also panics if the file
-//! holds the store's own records, is the third damaged one, or cannot be deleted.
+//! The replicas that stores report as damaged. TiKV names the Regions that overlap a corrupt SST file in each
+//! heartbeat. It deletes the file once none of them is left on the store, and panics if that takes longer
+//! than an hour. It also panics if the file holds the store's own records, is the third damaged one, or
+//! cannot be deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Peer, RegionId, RegionMeta, StoreId, Time};
 use crate::refusal::Refusal;
 
-/// TiKV checks every 10 s whether a corrupt file is free, and a new replica could overlap the file again. So the store gets
-/// no replicas for this time in ms after its damaged ones are gone.
+/// TiKV checks every 10 s whether a corrupt file is free, and a new replica could overlap the file again. So
+/// the store gets no replicas for this time in ms after its damaged ones are gone.
 const CLEAN_UP_MS: u64 = 20_000;
 
 #[derive(Debug, Default)]
@@ -45,8 +46,8 @@ impl Damage {
         self.named.get(&store).is_some_and(|regions| regions.contains(&region))
     }
 
-    /// True when any store names the Region. Quick checks for healthy Regions must ask this, because Region heartbeats do not
-    /// show damage.
+    /// True when any store names the Region. Quick checks for healthy Regions must ask this, because Region
+    /// heartbeats do not show damage.
     pub fn names(&self, region: RegionId) -> bool {
         self.named.values().any(|regions| regions.contains(&region))
     }

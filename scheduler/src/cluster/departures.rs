@@ -31,8 +31,8 @@ impl Departures {
         }
     }
 
-    /// Checks that the Region may get a replica on the store for this cause. The balance of sizes may undo its own moves,
-    /// because it does so only after its targets have changed. The error is `RecentlyLeft`.
+    /// Checks that the Region may get a replica on the store for this cause. The balance of sizes may undo
+    /// its own moves, because it does so only after its targets have changed. The error is `RecentlyLeft`.
     pub fn check(&self, region: RegionId, store: StoreId, cause: Cause, now: Time) -> Result<(), Refusal> {
         match self.by_place.get(&(region, store)) {
             Some((_, Cause::BalanceSize)) if cause == Cause::BalanceSize => Ok(()),

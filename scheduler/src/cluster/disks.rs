@@ -1,13 +1,14 @@
-//! How much data each disk has room for. Regions report other sizes than they take on disk, because their data is
-//! compressed, and logs and garbage lie beside it. What a store holds counts with the space that it really takes there, and
-//! what it may still get counts with the mean of the cluster.
+//! How much data each disk has room for. Regions report other sizes than they take on disk, because their
+//! data is compressed, and logs and garbage lie beside it. What a store holds counts with the space that it
+//! really takes there, and what it may still get counts with the mean of the cluster.
 
 use super::{Cluster, Store};
 use crate::index::StoreLists;
 use crate::model::Time;
 
-/// A store frees the space of removed replicas only by compacting. For this long, in ms, space that it still uses does not
-/// count as a sign that its remaining data compresses badly. It would give away too much otherwise.
+/// A store frees the space of removed replicas only by compacting. For this long, in ms, space that it still
+/// uses does not count as a sign that its remaining data compresses badly. It would give away too much
+/// otherwise.
 const FREEING_MS: u64 = 10 * 60_000;
 
 /// Ratio between the sizes that Regions report and the space on disk.

@@ -1,5 +1,5 @@
-//! Decides whether a store may receive or give up leaders and replicas right now, and gives the reason if not.
-//! Schedulers, checkers and `why` all use these checks.
+//! Decides whether a store may receive or give up leaders and replicas right now, and gives the reason if
+//! not. Schedulers, checkers and `why` all use these checks.
 
 use super::limits::{self, mib};
 use super::{Cluster, LastResort, Store};
@@ -7,7 +7,8 @@ use crate::model::{LimitKind, RegionView, StoreId, Time};
 use crate::operator::{Step, TargetRole};
 use crate::refusal::Refusal;
 
-/// A store may always receive this many replicas at a time, and send as many with store limit v1. This keeps a disk busy.
+/// A store may always receive this many replicas at a time, and send as many with store limit v1. This keeps
+/// a disk busy.
 const MOVES_MIN: u64 = 4;
 /// A store may have more moves in flight while their total size is at most 64 MiB.
 const SMALL_MOVES_KIB: u64 = 64 << 10;
@@ -42,7 +43,8 @@ pub(crate) fn may_lead(cluster: &Cluster, store: &Store, now: Time) -> Result<()
     store.check_general_use()
 }
 
-/// Like [`may_lead`], for the balance of hot Regions, which may also use the stores that are set aside for it.
+/// Like [`may_lead`], for the balance of hot Regions, which may also use the stores that are set aside for
+/// it.
 pub(crate) fn may_lead_hot(cluster: &Cluster, store: &Store, now: Time) -> Result<(), Refusal> {
     may_lead_if_needed(cluster, store, now)?;
     if !store.is_for_hot_regions() {
@@ -70,7 +72,8 @@ pub(crate) fn check_has_leaders(cluster: &Cluster, store: &Store) -> Result<(), 
     store.crashes.check(store.meta.id)
 }
 
-/// Like [`check_has_leaders`], for a leader that has to move. A store that keeps crashing is better than none.
+/// Like [`check_has_leaders`], for a leader that has to move. A store that keeps crashing is better than
+/// none.
 pub(crate) fn check_leaders_allowed(cluster: &Cluster, store: &Store) -> Result<(), Refusal> {
     let id = store.meta.id;
     if cluster.config.evict_leaders.contains_key(&id) {
@@ -130,7 +133,8 @@ const FILTERS: [Filter; 12] = [
     },
 ];
 
-/// Checks whether the store may get a replica of this weight now. The error is that of the first filter that refuses.
+/// Checks whether the store may get a replica of this weight now. The error is that of the first filter that
+/// refuses.
 pub(crate) fn may_take(cluster: &Cluster, store: &Store, weight_kib: u64, now: Time) -> Result<(), Refusal> {
     FILTERS.iter().try_for_each(|filter| filter(cluster, store, weight_kib, now))
 }
@@ -146,7 +150,8 @@ pub(crate) fn may_take_as(
     all_refusals(resort, cluster, store, weight_kib, now).next().map_or(Ok(()), Err)
 }
 
-/// Like [`may_take`], for the balance of hot Regions, which may also use the stores that are set aside for it.
+/// Like [`may_take`], for the balance of hot Regions, which may also use the stores that are set aside for
+/// it.
 pub(crate) fn may_take_hot(
     cluster: &Cluster,
     store: &Store,
@@ -171,8 +176,8 @@ pub(crate) fn all_refusals(
     refusals.filter_map(move |refusal| resort.remaining(refusal, cluster, store, weight_kib))
 }
 
-/// Checks whether the stores that send the snapshots for these steps may do so now. The leader of the Region sends them.
-/// After a leader transfer among the steps, the new leader does. The error is `MovesInFlight`.
+/// Checks whether the stores that send the snapshots for these steps may do so now. The leader of the Region
+/// sends them. After a leader transfer among the steps, the new leader does. The error is `MovesInFlight`.
 pub(crate) fn check_senders(
     cluster: &Cluster,
     region: &RegionView,
@@ -208,8 +213,8 @@ fn sends_max(cluster: &Cluster, store: StoreId) -> u64 {
     paced.map_or(MOVES_MIN, |store| store.send_window.0)
 }
 
-/// True while the store sends so few snapshots, or such small ones, that a part of its bandwidth may be unused. A store
-/// that has enough to send lacks at most one snapshot, until the next one starts.
+/// True while the store sends so few snapshots, or such small ones, that a part of its bandwidth may be
+/// unused. A store that has enough to send lacks at most one snapshot, until the next one starts.
 pub(crate) fn sends_little(cluster: &Cluster, store: StoreId) -> bool {
     let influence = cluster.influence_on(store);
     influence.outgoing + 1 < sends_max(cluster, store) || influence.outgoing_kib <= SMALL_MOVES_KIB

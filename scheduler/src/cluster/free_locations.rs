@@ -28,8 +28,8 @@ struct Placed<'a> {
     rule: &'a ResolvedRule,
 }
 
-/// The zones of all stores for each rule list. They are left out where several rules place the voters, because each rule
-/// has its own stores.
+/// The zones of all stores for each rule list. They are left out where several rules place the voters,
+/// because each rule has its own stores.
 pub(super) fn zones(cluster: &Cluster, now: Time) -> Vec<Zones> {
     let of_list = |list: &ResolvedList| {
         let Some(rule) = list.plain_rule().filter(|rule| rule.has_locations()) else {
@@ -59,8 +59,8 @@ impl FreeLocations {
         FreeLocations { now, of_rules: BTreeMap::new() }
     }
 
-    /// A replica that shares a location with another one, although its rule allows a less crowded location that is free.
-    /// Also returns the index of the rule, and how the replica shares its location.
+    /// A replica that shares a location with another one, although its rule allows a less crowded location
+    /// that is free. Also returns the index of the rule, and how the replica shares its location.
     pub fn crowded_peer(&mut self, cluster: &Cluster, region: &RegionView) -> Option<(Peer, usize, Refusal)> {
         let no = cluster.rules.list_no(&region.meta.start_key);
         let list = cluster.rules.list(no);
@@ -93,8 +93,9 @@ impl FreeLocations {
             let known = cluster.stores.get(store);
             known.map_or(0, |known| known.weights.region.scale(cluster.virtual_weight_kib(store)))
         };
-        // Among equally crowded replicas, the one on the fullest store moves. Otherwise, the balance would have to even out
-        // the stores afterwards. A leader moves last if no other replica may lead, because its move could wait for ever.
+        // Among equally crowded replicas, the one on the fullest store moves. Otherwise, the balance would
+        // have to even out the stores afterwards. A leader moves last if no other replica may lead, because
+        // its move could wait for ever.
         let order = |(crowding, peer, ..): &(u64, Peer, usize, Refusal)| {
             let is_stuck = choose_next_leader(cluster, region, peer.id, now).is_err();
             let is_leader = peer.id == region.leader.id;

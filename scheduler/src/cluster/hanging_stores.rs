@@ -1,5 +1,6 @@
-//! Finds the stores whose Raft threads may hang. Such a store still sends heartbeats, but it cannot transfer its leaders, and
-//! the followers of its hibernated Regions would need up to 15 min to notice. So the other stores are told to wake them.
+//! Finds the stores whose Raft threads may hang. Such a store still sends heartbeats, but it cannot transfer
+//! its leaders, and the followers of its hibernated Regions would need up to 15 min to notice. So the other
+//! stores are told to wake them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

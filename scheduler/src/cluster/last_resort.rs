@@ -5,8 +5,8 @@ use crate::model::{RegionView, Time};
 use crate::refusal::Refusal;
 use crate::rules::ResolvedRule;
 
-/// A rescue may fill a disk up to this part, in per mille. TiKV rejects writes at 95 %, and needs the space in between for
-/// compactions and for the replicas that its last heartbeat did not show yet.
+/// A rescue may fill a disk up to this part, in per mille. TiKV rejects writes at 95 %, and needs the space
+/// in between for compactions and for the replicas that its last heartbeat did not show yet.
 const RESCUE_PER_MILLE: u64 = 900;
 
 /// How much of a store's trouble a new replica has to put up with.
@@ -15,7 +15,8 @@ pub(crate) enum LastResort {
     No,
     /// A slow store will do.
     Slow,
-    /// The Region has lost a voter, so a store above `low-space-ratio` will do too, as long as it keeps a reserve.
+    /// The Region has lost a voter, so a store above `low-space-ratio` will do too, as long as it keeps a
+    /// reserve.
     Rescue,
 }
 
@@ -72,7 +73,8 @@ impl LastResort {
     }
 }
 
-/// Checks that the disk keeps its reserve with this replica and those in flight. They count uncompressed, to be safe.
+/// Checks that the disk keeps its reserve with this replica and those in flight. They count uncompressed, to
+/// be safe.
 fn check_reserve(cluster: &Cluster, store: &Store, weight_kib: u64) -> Result<(), Refusal> {
     let (id, stats) = (store.meta.id, &store.stats);
     let incoming_bytes =

@@ -1,5 +1,5 @@
-//! Store limits: how many replicas per minute may be added to a store or removed from it. Each store has one token bucket
-//! per direction, and an operator pays when it starts. The costs are the same as in tikv/pd.
+//! Store limits: how many replicas per minute may be added to a store or removed from it. Each store has one
+//! token bucket per direction, and an operator pays when it starts. The costs are the same as in tikv/pd.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ const SMALL_PRICE: u64 = 200;
 const SMALL_MIB: u64 = 20;
 /// Replicas up to this size cost nothing.
 const FREE_MIB: u64 = 1;
-/// Buckets count in fractions of a unit. A rate in thousandths per minute then adds a whole number of parts every ms.
+/// Buckets count in fractions of a unit. A rate in thousandths per minute then adds a whole number of parts
+/// every ms.
 const PARTS: u64 = 60_000;
 
 /// Size in MiB, rounded up, as tikv/pd counts it for store limits.
@@ -68,8 +69,8 @@ impl Limits {
         (!rate.is_unlimited()).then(|| self.parts(store, kind, rate, now) / PARTS)
     }
 
-    /// Charges an operator that starts. It may take more than the bucket holds, because operators that users request
-    /// ignore the limit.
+    /// Charges an operator that starts. It may take more than the bucket holds, because operators that users
+    /// request ignore the limit.
     pub fn take(&mut self, store: StoreId, kind: LimitKind, rate: Rate, units: u64, now: Time) {
         if rate.is_unlimited() || units == 0 {
             return;

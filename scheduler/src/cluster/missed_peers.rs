@@ -1,7 +1,7 @@
 //! Measures how long Region leaders have been reporting a peer on a live store as down.
 //!
-//! The duration in the report itself cannot be trusted: a TiKV follower notes when it saw a peer being added, and after
-//! winning an election it reports that peer as down since then, until the peer first responds.
+//! The duration in the report itself cannot be trusted: a TiKV follower notes when it saw a peer being added,
+//! and after winning an election it reports that peer as down since then, until the peer first responds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,8 @@ impl MissedPeers {
         &self.confirmed
     }
 
-    /// Records the peers that the newest report of a Region misses. Returns true if this confirms the loss of one.
+    /// Records the peers that the newest report of a Region misses. Returns true if this confirms the loss of
+    /// one.
     pub fn report(&mut self, region: RegionId, missed: &[PeerId], limit_ms: u64, now: Time) -> bool {
         let mut known = self.since.remove(&region).unwrap_or_default();
         for (back, _) in known.extract_if(.., |(peer, _)| !missed.contains(peer)) {

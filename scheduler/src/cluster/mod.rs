@@ -1,5 +1,5 @@
-//! The cluster as checkers and schedulers see it: the state from heartbeats, the settings of users, and the effect of
-//! running operators.
+//! The cluster as checkers and schedulers see it: the state from heartbeats, the settings of users, and the
+//! effect of running operators.
 
 mod affinity;
 mod choose_leader;
@@ -86,7 +86,8 @@ use missed_peers::MissedPeers;
 use pauses::Pauses;
 use witness_switches::WitnessSwitches;
 
-/// All Regions report to a new planner within this time in ms. TiKV reports an idle Region within 60 s of a new stream.
+/// All Regions report to a new planner within this time in ms. TiKV reports an idle Region within 60 s of a
+/// new stream.
 pub(crate) const REGIONS_REPORT_MS: u64 = 90_000;
 
 /// How the running operators will still change a store.
@@ -216,8 +217,8 @@ impl Cluster {
         self.resolve_rules(Arc::clone(self.rules.written()));
     }
 
-    /// Replaces the placement rules, or resolves the present ones again after a store or the configuration has changed.
-    /// Returns true when some Regions may need other replicas now.
+    /// Replaces the placement rules, or resolves the present ones again after a store or the configuration
+    /// has changed. Returns true when some Regions may need other replicas now.
     pub fn resolve_rules(&mut self, written: Arc<PlacementRules>) -> bool {
         let configured = ConfiguredRule {
             max_replicas: self.config.max_replicas,
@@ -246,13 +247,15 @@ impl Cluster {
         has_changed
     }
 
-    /// True when a repair of the Region is expected, so that the balance leaves it alone. With placement rules,
-    /// a Region may lack a replica for good, because no store matches. The balance does not wait for it.
+    /// True when a repair of the Region is expected, so that the balance leaves it alone. With placement
+    /// rules, a Region may lack a replica for good, because no store matches. The balance does not wait for
+    /// it.
     pub fn awaits_repair(&self, region: RegionId) -> bool {
         self.unhealthy.contains(region) && !(self.rules.are_written() && self.unhealthy.is_stuck(region))
     }
 
-    /// Checks that the labels and the affinity group of the Region let the balance move it. The error is `LabelForbids`.
+    /// Checks that the labels and the affinity group of the Region let the balance move it. The error is
+    /// `LabelForbids`.
     pub fn check_balance(&self, slot: Slot) -> Result<(), Refusal> {
         // The balance asks this about thousands of Regions.
         if !self.labels.limit_balance() && !self.uses_groups() {
@@ -263,14 +266,14 @@ impl Cluster {
         self.check_affinity(region, &range)
     }
 
-    /// Checks that the labels of the Region let it merge with a neighbour. Both Regions of a merge must pass, and the
-    /// result must not contain [`Cluster::split_keys`]. The error is `LabelForbids`.
+    /// Checks that the labels of the Region let it merge with a neighbour. Both Regions of a merge must pass,
+    /// and the result must not contain [`Cluster::split_keys`]. The error is `LabelForbids`.
     pub fn check_merge(&self, slot: Slot) -> Result<(), Refusal> {
         self.labels.check_merge(self.index.counters(slot).id(), &self.index.range(slot))
     }
 
-    /// The first `count` keys inside the range, after its start, at which Regions are split. Other placement rules or
-    /// labels begin there.
+    /// The first `count` keys inside the range, after its start, at which Regions are split. Other placement
+    /// rules or labels begin there.
     pub fn split_keys(&self, start_key: &[u8], end_key: &[u8], count: usize) -> Vec<Bytes> {
         let of_rules = self.rules.written().split_keys(start_key, end_key).take(count);
         let of_labels = self.labels.split_keys(start_key, end_key).take(count);
@@ -285,7 +288,8 @@ impl Cluster {
         }
     }
 
-    /// Notes which peers the leader misses although their stores are alive. Returns true if one of them now counts as lost.
+    /// Notes which peers the leader misses although their stores are alive. Returns true if one of them now
+    /// counts as lost.
     pub fn note_missed_peers(&mut self, report: &RegionReport, now: Time) -> bool {
         if report.down.is_empty() && self.missed.is_empty() {
             return false;
@@ -299,9 +303,9 @@ impl Cluster {
         self.missed.report(report.meta.id, &missed, self.config.max_store_down_time_ms, now)
     }
 
-    /// Why a store without known replicas may still have some. Unless the store itself confirms that it is empty, this can
-    /// read all Regions. Its own count matters only at first, because TiKV also counts removed replicas that have not heard of
-    /// their removal, for up to 20 min.
+    /// Why a store without known replicas may still have some. Unless the store itself confirms that it is
+    /// empty, this can read all Regions. Its own count matters only at first, because TiKV also counts
+    /// removed replicas that have not heard of their removal, for up to 20 min.
     pub fn unconfirmed(&self, store: &Store, now: Time) -> Option<Unconfirmed> {
         // A TiKV that hangs sends heartbeats that are marked as busy, with a count that may be too low.
         let has_counted = store.health(now, &self.config).sends_heartbeats() && !store.stats.is_busy;
@@ -313,16 +317,16 @@ impl Cluster {
         }
     }
 
-    /// True when the Region is placed by its load. The balance of sizes and leaders then leaves it where it is, and it does
-    /// not merge.
+    /// True when the Region is placed by its load. The balance of sizes and leaders then leaves it where it
+    /// is, and it does not merge.
     pub fn is_placed_by_load(&self, slot: Slot) -> bool {
         let by_load = [SchedulerName::BalanceHotRegion, SchedulerName::GrantHotRegion];
         self.heat.is_hot(slot, &self.index)
             && by_load.iter().any(|scheduler| self.config.schedulers.contains(scheduler))
     }
 
-    /// True when a scheduler spreads the Region with its key range. The balance then leaves it alone. Only the first job
-    /// runs, so the others do not count.
+    /// True when a scheduler spreads the Region with its key range. The balance then leaves it alone. Only
+    /// the first job runs, so the others do not count.
     pub fn is_in_spread_range(&self, slot: Slot) -> bool {
         let settings = &self.config.scheduler_settings;
         if settings.scatter_ranges.is_empty() && settings.range_jobs.is_empty() {
@@ -348,8 +352,8 @@ impl Cluster {
         }
     }
 
-    /// The stores of the Region's replicas that should be in other locations than the replicas of `rule`. `fit` is the
-    /// present fit of the Region.
+    /// The stores of the Region's replicas that should be in other locations than the replicas of `rule`.
+    /// `fit` is the present fit of the Region.
     pub fn neighbours<'a>(
         &'a self,
         fit: &'a RegionFit,
@@ -373,8 +377,8 @@ impl Cluster {
         self.fit_peers(&region.meta.peers, &region.into(), under_way, now)
     }
 
-    /// Checks that a majority of a Region's voters lives. Otherwise no change of the Region can be completed. The error is
-    /// `TooFewHealthy`.
+    /// Checks that a majority of a Region's voters lives. Otherwise no change of the Region can be completed.
+    /// The error is `TooFewHealthy`.
     pub fn check_majority(&self, region: &RegionView, now: Time) -> Result<(), Refusal> {
         let voters = self.fit(region, &[], now).voters();
         if voters.has_majority {
@@ -404,8 +408,9 @@ impl Cluster {
         fit
     }
 
-    /// A quick check whether the Region that a heartbeat has just put into the index satisfies its rules. It finds most
-    /// Regions that do, at a small part of the cost of `fit_peers`. False does not say that the Region needs a repair.
+    /// A quick check whether the Region that a heartbeat has just put into the index satisfies its rules. It
+    /// finds most Regions that do, at a small part of the cost of `fit_peers`. False does not say that the
+    /// Region needs a repair.
     pub fn is_plainly_satisfied(&self, report: &RegionReport, slot: Slot, now: Time) -> bool {
         let RegionMeta { start_key, end_key, peers, .. } = &report.meta;
         let are_healthy = report.down.is_empty() && report.pending.is_empty();
@@ -419,7 +424,7 @@ impl Cluster {
             && !self.rules.written().crosses(start_key, end_key)
     }
 
-    /// Answers [`StoreStatus::keeps_voters`] without the cost of a whole status.
+    /// Responds [`StoreStatus::keeps_voters`] without the cost of a whole status.
     pub fn keeps_voters(&self, store: StoreId, now: Time) -> bool {
         let store = self.stores.get(store);
         store.is_some_and(|s| {
@@ -427,7 +432,8 @@ impl Cluster {
         })
     }
 
-    /// A copy of the rules and the stores. Readers use it to check Regions without calling the planner for each.
+    /// A copy of the rules and the stores. Readers use it to check Regions without calling the planner for
+    /// each.
     pub fn placement(&self, now: Time) -> Placement {
         let stores = self.index.store_ids().iter().map(|id| self.store_status(*id, now));
         let (rules, times) = (Arc::clone(&self.rules), self.repair_times(now));
@@ -577,21 +583,22 @@ impl Cluster {
         if self.config.is_witness(peer) { ListRole::Witness.weight_kib(region_kib) } else { region_kib }
     }
 
-    /// The rate of a store limit, and what is left of it now. A store that is being removed has no `remove-peer` limit,
-    /// so its replicas leave as fast as possible.
+    /// The rate of a store limit, and what is left of it now. A store that is being removed has no
+    /// `remove-peer` limit, so its replicas leave as fast as possible.
     pub fn limit(&self, store: StoreId, kind: LimitKind, now: Time) -> (Rate, Option<u64>) {
         let rate = self.limit_rate(store, kind);
         (rate, self.limits.available(store, kind, rate, now))
     }
 
-    /// True if a user has limited this store in particular to less than one replica a minute. Moves that could use another store avoid it.
+    /// True if a user has limited this store in particular to less than one replica a minute. Moves that
+    /// could use another store avoid it.
     pub fn is_throttled(&self, store: StoreId, kind: LimitKind) -> bool {
         self.limit_rate(store, kind).0
             < Rate::per_minute(1.0).0.min(self.config.default_store_limit.of(kind).0)
     }
 
-    /// Checks the steps against the limits of all stores that they load, including those that send snapshots. The error
-    /// is `StoreLimit` or `MovesInFlight`.
+    /// Checks the steps against the limits of all stores that they load, including those that send snapshots.
+    /// The error is `StoreLimit` or `MovesInFlight`.
     pub fn check_limits(
         &self,
         region: &RegionView,

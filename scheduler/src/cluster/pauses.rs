@@ -1,4 +1,5 @@
-//! The names of the checkers, which are those that tikv/pd's tools use, and the pauses of schedulers and checkers.
+//! The names of the checkers, which are those that tikv/pd's tools use, and the pauses of schedulers and
+//! checkers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -79,7 +80,8 @@ pub enum SchedulerState {
 #[derive(Debug, Default)]
 pub(crate) struct Pauses {
     schedulers: BTreeMap<SchedulerName, Pause>,
-    /// Single ranges of `scatter-range-scheduler`, by name. An entry overrides the pause of the whole scheduler.
+    /// Single ranges of `scatter-range-scheduler`, by name. An entry overrides the pause of the whole
+    /// scheduler.
     ranges: BTreeMap<String, Pause>,
     checkers: BTreeMap<CheckerName, Pause>,
 }

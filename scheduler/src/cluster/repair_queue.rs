@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use crate::model::RegionId;
 
-/// Known Regions that do not satisfy their rules. The planner tries to repair those without an operator in turn, ordered
-/// by ID.
+/// Known Regions that do not satisfy their rules. The planner tries to repair those without an operator in
+/// turn, ordered by ID.
 #[derive(Debug, Default)]
 pub(crate) struct RepairQueue {
     regions: BTreeSet<RegionId>,
-    /// Regions for which no store could take a replica at the last try. They have their turn after all others, so that a
-    /// rule that too few stores match delays no repairs.
+    /// Regions for which no store could take a replica at the last try. They have their turn after all
+    /// others, so that a rule that too few stores match delays no repairs.
     stuck: BTreeSet<RegionId>,
     /// Where the next turn starts.
     next: RegionId,

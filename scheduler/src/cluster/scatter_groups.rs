@@ -1,5 +1,6 @@
-//! Remembers for a while where scattered Regions were placed. Clients scatter a group one Region at a time without naming
-//! its key range, so the next Region is placed according to how much of the group each store already has.
+//! Remembers for a while where scattered Regions were placed. Clients scatter a group one Region at a time
+//! without naming its key range, so the next Region is placed according to how much of the group each store
+//! already has.
 //!
 //! Size and leader balancing leave these Regions alone meanwhile, because a client is about to fill them.
 
@@ -12,7 +13,8 @@ use crate::refusal::Refusal;
 
 /// A group is forgotten this long after its last Region was scattered, in ms. tikv/pd has the same time.
 const GROUP_MS: u64 = 180_000;
-/// Maximum number of groups and Regions that are remembered. The group that was not used for the longest time goes first.
+/// Maximum number of groups and Regions that are remembered. The group that was not used for the longest time
+/// goes first.
 const GROUPS_MAX: usize = 1_024;
 const REGIONS_MAX: usize = 65_536;
 
@@ -57,8 +59,8 @@ impl ScatterGroups {
         self.check_balance(region, now).is_err()
     }
 
-    /// Checks that no recent scatter keeps the balance from moving the Region. The error is `ScatterQueued` or
-    /// `RecentlyScattered`.
+    /// Checks that no recent scatter keeps the balance from moving the Region. The error is `ScatterQueued`
+    /// or `RecentlyScattered`.
     pub fn check_balance(&self, region: RegionId, now: Time) -> Result<(), Refusal> {
         if self.queue.contains(region) {
             return Err(Refusal::ScatterQueued(region));
@@ -76,8 +78,8 @@ impl ScatterGroups {
         self.regions.keys().copied().filter(move |region| self.holds(*region, now))
     }
 
-    /// Lets the balance move all Regions again, because a store has joined. Otherwise it would fill that store with other
-    /// Regions only. The Regions still count for their groups.
+    /// Lets the balance move all Regions again, because a store has joined. Otherwise it would fill that
+    /// store with other Regions only. The Regions still count for their groups.
     pub fn release_all(&mut self) {
         self.regions.values_mut().for_each(|scattered| scattered.is_held = false);
     }

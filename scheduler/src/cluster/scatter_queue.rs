@@ -54,7 +54,8 @@ impl ScatterQueue {
         if is_stuck { std::mem::take(&mut self.groups).into_keys().collect() } else { Vec::new() }
     }
 
-    /// The next `count` Regions with their groups. They take turns, so that one busy store does not hold up the others.
+    /// The next `count` Regions with their groups. They take turns, so that one busy store does not hold up
+    /// the others.
     pub fn turn(&mut self, count: usize) -> Vec<(RegionId, String)> {
         let later = self.groups.range(self.last..).filter(|(region, _)| **region != self.last);
         let all = later.chain(self.groups.range(..=self.last));

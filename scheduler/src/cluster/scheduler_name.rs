@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::operator::OperatorKind;
 
-/// Defines [`SchedulerName`]. Each row has the name in routes and commands, the type in the replicated configuration, the
-/// kind of the operators, and whether a new cluster has the scheduler.
+/// Defines [`SchedulerName`]. Each row has the name in routes and commands, the type in the replicated
+/// configuration, the kind of the operators, and whether a new cluster has the scheduler.
 macro_rules! schedulers {
     ($($(#[$doc:meta])* $scheduler:ident: $name:literal, $kind:literal, $operators:ident, $is_default:literal;)*) => {
         /// The schedulers that this PD implements.
@@ -44,8 +44,8 @@ macro_rules! schedulers {
                 }
             }
 
-            /// True when a new cluster has the scheduler. Such a scheduler is disabled when a user removes it. All others
-            /// leave the configuration.
+            /// True when a new cluster has the scheduler. Such a scheduler is disabled when a user removes
+            /// it. All others leave the configuration.
             #[must_use]
             pub const fn is_default(self) -> bool {
                 match self {

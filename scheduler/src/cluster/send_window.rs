@@ -1,5 +1,6 @@
-//! Store limit v2: a store sends as many snapshots concurrently as it keeps up with. It keeps up while its snapshots spend
-//! less time in its queues than it needs to generate and send them, which is the measure of tikv/pd.
+//! Store limit v2: a store sends as many snapshots concurrently as it keeps up with. It keeps up while its
+//! snapshots spend less time in its queues than it needs to generate and send them, which is the measure of
+//! tikv/pd.
 
 use crate::model::SnapshotTime;
 
@@ -20,7 +21,8 @@ impl Default for SendWindow {
 }
 
 impl SendWindow {
-    /// Adapts to the snapshots that the store has finished since its last heartbeat. `sending` more are in flight.
+    /// Adapts to the snapshots that the store has finished since its last heartbeat. `sending` more are in
+    /// flight.
     pub fn adapt(&mut self, finished: &[SnapshotTime], sending: u64) {
         let sum = |part: fn(&SnapshotTime) -> u64| finished.iter().map(part).fold(0, u64::saturating_add);
         let waited_s = sum(|time| time.total_s.saturating_sub(time.work_s));

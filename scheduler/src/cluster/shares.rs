@@ -1,5 +1,6 @@
-//! The model of a store's load that all decisions use: what the store carries once the running operators are done, and its
-//! share of the load of the stores that could take its work. Their ratio is the store's *level* in a measure, so 1 is even.
+//! The model of a store's load that all decisions use: what the store carries once the running operators are
+//! done, and its share of the load of the stores that could take its work. Their ratio is the store's *level*
+//! in a measure, so 1 is even.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +18,9 @@ const WEIGHT_MIN: f64 = 0.001;
 /// Levels that differ by less than this count as equal when a store is chosen.
 const LEVEL_STEP: f64 = 0.05;
 
-/// Load goes before leader counts while one store has at least this many leaders for each of another one. Beyond that, only hot
-/// Regions make the counts less even, because rolling restarts wait until a store has most of its leaders again.
+/// Load goes before leader counts while one store has at least this many leaders for each of another one.
+/// Beyond that, only hot Regions make the counts less even, because rolling restarts wait until a store has
+/// most of its leaders again.
 pub(crate) const LEADER_RATIO_MIN: f64 = 0.75;
 
 /// A set of stores that can take each other's work.
@@ -108,7 +110,8 @@ impl HotBalance {
         self.source_tolerance_per_mille.max(1_000) as f64 / 1_000.0
     }
 
-    /// The lowest level of a store that gives load to an idle one. A user who raises the tolerance wants such stores left alone.
+    /// The lowest level of a store that gives load to an idle one. A user who raises the tolerance wants such
+    /// stores left alone.
     pub(crate) fn giving_level(&self) -> f64 {
         if self.source_tolerance_per_mille > Self::USUAL_TOLERANCE {
             self.source_tolerance_per_mille as f64 / Self::USUAL_TOLERANCE as f64
@@ -137,7 +140,8 @@ impl HotBalance {
 }
 
 impl Cluster {
-    /// Shares the load out among these stores, which are ordered by ID. Those whose load is not known yet are left out.
+    /// Shares the load out among these stores, which are ordered by ID. Those whose load is not known yet are
+    /// left out.
     pub fn share_load(&mut self, stores: impl Iterator<Item = (StoreId, Capacity)>) {
         let settings = &self.config.scheduler_settings.hot_balance;
         let known = |(store, capacity)| {
@@ -196,16 +200,18 @@ impl Cluster {
         (0..MEASURES).filter_map(move |m| Some((m, share?.level(&load, m)?)))
     }
 
-    /// How much a store's strain grows if its load changes `by` this much, on top of what is `planned`. The strain is the sum
-    /// of the squared differences between its levels and 1, so an idle store has as much as a busy one.
+    /// How much a store's strain grows if its load changes `by` this much, on top of what is `planned`. The
+    /// strain is the sum of the squared differences between its levels and 1, so an idle store has as much as
+    /// a busy one.
     pub fn added_strain(&self, store: StoreId, by: &Measures, planned: Measures) -> f64 {
         let Some(share) = self.shares.get(store) else { return 0.0 };
         let off = self.virtual_load(store) + planned - share.fair;
         (0..MEASURES).map(|m| by[m] * (2.0 * off[m] + by[m]) * share.scale[m]).sum()
     }
 
-    /// The least load of a Region that is worth moving off a store for its load: half that of the mean Region. Counts and sizes
-    /// are evened out with idler Regions, so that the two never undo each other's changes.
+    /// The least load of a Region that is worth moving off a store for its load: half that of the mean
+    /// Region. Counts and sizes are evened out with idler Regions, so that the two never undo each other's
+    /// changes.
     pub fn notable_load(&self, store: StoreId) -> Measures {
         self.shares.get(store).map(|share| share.mean_region * 0.5).unwrap_or_default()
     }
@@ -216,8 +222,8 @@ impl Cluster {
         level(store) / level(other).max(1.0)
     }
 
-    /// Judges a change that is made for another reason than load. `planned` is the load that earlier changes of the same plan
-    /// add to a store. The change harms only if the balance of load could undo it.
+    /// Judges a change that is made for another reason than load. `planned` is the load that earlier changes
+    /// of the same plan add to a store. The change harms only if the balance of load could undo it.
     pub fn merit_for_load(
         &self,
         from: StoreId,
@@ -244,8 +250,8 @@ impl Cluster {
         if strain > 0.0 { Merit::Harms } else { Merit::Helps }
     }
 
-    /// Ranks a store for this much more load, the best with the lowest number. All stores rank alike unless it is
-    /// that of a hot Region.
+    /// Ranks a store for this much more load, the best with the lowest number. All stores rank alike unless
+    /// it is that of a hot Region.
     pub fn load_rank(&self, store: StoreId, more: Measures) -> u64 {
         let Some(share) = self.shares.get(store).filter(|_| more != Measures::default()) else { return 0 };
         let is_hot =
@@ -254,7 +260,8 @@ impl Cluster {
         (levels.map(|(_, level)| level).fold(0.0, f64::max) / LEVEL_STEP) as u64
     }
 
-    /// The load of a new replica of the Region that does not lead. It takes the reads of the replica that it replaces.
+    /// The load of a new replica of the Region that does not lead. It takes the reads of the replica that it
+    /// replaces.
     pub fn new_replica_load(&self, region: RegionId, replaced: Option<StoreId>) -> Measures {
         let footprint = self.index.find(region).and_then(|slot| self.heat.footprint(slot, &self.index));
         footprint.map(|footprint| footprint.of_new_replica(replaced)).unwrap_or_default()

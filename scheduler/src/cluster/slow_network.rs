@@ -1,5 +1,6 @@
-//! Finds a store whose network is slow. Each store reports a score for its connection to each other store. A high score alone
-//! does not say which end of the connection is slow, so the scores of the other connections decide.
+//! Finds a store whose network is slow. Each store reports a score for its connection to each other store. A
+//! high score alone does not say which end of the connection is slow, so the scores of the other connections
+//! decide.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +19,8 @@ const SCORE_MAX: u64 = 100;
 const SCORES_MIN: usize = 3;
 /// A slow connection is blamed on the end that has at least this many other connections that are unsteady.
 const UNSTEADY_MIN: usize = 2;
-/// The store loses its leaders after this many heartbeats with a mean score of at least [`MEAN_SCORE_EVICTED`]. They take one
-/// minute in TiKV.
+/// The store loses its leaders after this many heartbeats with a mean score of at least
+/// [`MEAN_SCORE_EVICTED`]. They take one minute in TiKV.
 const EVICTED_AFTER_REPORTS: u64 = 6;
 const MEAN_SCORE_EVICTED: u64 = 99;
 
@@ -44,9 +45,11 @@ impl NetworkSlowStore {
 /// Only this planner knows the scores. A new one finds a store that is still slow.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlowNetwork {
-    /// The last scores above [`SCORE_FAST`], by the store that has reported them. At most one for each pair of known stores.
+    /// The last scores above [`SCORE_FAST`], by the store that has reported them. At most one for each pair
+    /// of known stores.
     scores: BTreeMap<StoreId, BTreeMap<StoreId, u64>>,
-    /// At most one store is blamed. If several look slow, the network between them is slow, and no transfer helps.
+    /// At most one store is blamed. If several look slow, the network between them is slow, and no transfer
+    /// helps.
     slow: Option<NetworkSlowStore>,
 }
 
@@ -65,7 +68,8 @@ impl SlowNetwork {
         self.slow.take_if(|slow| cluster.stores.get(slow.store).is_none_or(is_gone));
     }
 
-    /// Judges a store by the scores in its heartbeat. While the scheduler is paused, the slow store stays as it is.
+    /// Judges a store by the scores in its heartbeat. While the scheduler is paused, the slow store stays as
+    /// it is.
     pub fn store_reported(
         &mut self,
         cluster: &Cluster,
@@ -151,7 +155,8 @@ fn is_enabled(cluster: &Cluster, now: Time) -> bool {
         && cluster.scheduler_state(SchedulerName::EvictSlowStore, now) != SchedulerState::Removed
 }
 
-/// True when the connections to the store count. Every connection to a stopped store looks slow, and TiFlash has no leaders.
+/// True when the connections to the store count. Every connection to a stopped store looks slow, and TiFlash
+/// has no leaders.
 fn is_probed(store: &Store, cluster: &Cluster, now: Time) -> bool {
     let is_tiflash =
         store.meta.labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"));

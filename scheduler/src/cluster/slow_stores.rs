@@ -1,5 +1,6 @@
-//! Decides which stores lose their leaders because they are slow. A store judges its own disk with a slow score, and
-//! reports how its latency and its throughput change. `slow_network.rs` judges the connections between stores.
+//! Decides which stores lose their leaders because they are slow. A store judges its own disk with a slow
+//! score, and reports how its latency and its throughput change. `slow_network.rs` judges the connections
+//! between stores.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ struct SlowStore {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlowStores {
     all: BTreeMap<StoreId, SlowStore>,
-    /// A store whose trend looks slow, and since when. The other stores must confirm it with their next heartbeats.
+    /// A store whose trend looks slow, and since when. The other stores must confirm it with their next
+    /// heartbeats.
     suspect: Option<(StoreId, Time)>,
     pub network: SlowNetwork,
 }
@@ -38,7 +40,8 @@ impl SlowStores {
         self.all.get(&store).map(|slow| slow.by)
     }
 
-    /// Checks that neither the disk nor the network of the store is slow. The error is `StoreSlow` or `NetworkSlow`.
+    /// Checks that neither the disk nor the network of the store is slow. The error is `StoreSlow` or
+    /// `NetworkSlow`.
     pub fn check(&self, store: StoreId) -> Result<(), Refusal> {
         if let Some(scheduler) = self.found_by(store) {
             return Err(Refusal::StoreSlow { store, scheduler });
@@ -52,8 +55,8 @@ impl SlowStores {
         self.all.iter().map(|(store, slow)| (*store, slow.by))
     }
 
-    /// Adds stores that have become slow, and drops those that have recovered or are down. While a scheduler is paused,
-    /// its other stores stay as they are.
+    /// Adds stores that have become slow, and drops those that have recovered or are down. While a scheduler
+    /// is paused, its other stores stay as they are.
     pub fn update(&mut self, cluster: &Cluster, now: Time) {
         self.network.update(cluster, now);
         self.all.retain(|id, slow| {
@@ -81,7 +84,8 @@ impl SlowStores {
         }
     }
 
-    /// The store that is slow by its trend, once most other stores have sent a heartbeat since it was first suspected.
+    /// The store that is slow by its trend, once most other stores have sent a heartbeat since it was first
+    /// suspected.
     fn slow_by_trend(&mut self, cluster: &Cluster, now: Time) -> Option<StoreId> {
         let trends = Trends::of(cluster, now);
         let Some((suspect, since)) = self.suspect else {
@@ -119,8 +123,8 @@ impl SlowStore {
     }
 }
 
-/// The stores that are neither being removed nor down. The last heartbeat of a store that is down says nothing about its
-/// speed, and its leaders have left it anyway.
+/// The stores that are neither being removed nor down. The last heartbeat of a store that is down says
+/// nothing about its speed, and its leaders have left it anyway.
 fn in_service(cluster: &Cluster, now: Time) -> impl Iterator<Item = &Store> {
     let serves = move |store: &&Store| {
         store.state() == StoreState::Up && store.health(now, &cluster.config) != StoreHealth::Down
@@ -137,8 +141,8 @@ impl Trends {
         Trends(in_service(cluster, now).filter_map(trend).collect())
     }
 
-    /// The only store whose latency rises while its throughput falls, if it is slower than two thirds of the stores and
-    /// enough others are affected.
+    /// The only store whose latency rises while its throughput falls, if it is slower than two thirds of the
+    /// stores and enough others are affected.
     fn suspect(&self, cluster: &Cluster) -> Option<StoreId> {
         let count = self.0.len();
         let mut slow = self.0.iter().filter(|(_, trend)| trend.latency_rises && trend.throughput_falls);

@@ -11,8 +11,8 @@ use crate::refusal::Refusal;
 use crate::rules::{Location, exclusive_label};
 use crate::store_map::StoreMap;
 
-/// A store without a heartbeat for more than this is disconnected and gets no new replicas or leaders. In ms: two lost
-/// heartbeats.
+/// A store without a heartbeat for more than this is disconnected and gets no new replicas or leaders. In ms:
+/// two lost heartbeats.
 pub const DISCONNECTED_MS: u64 = 20_000;
 /// The same time for a store whose stream has closed: one lost heartbeat.
 const DISCONNECTED_WITHOUT_STREAM_MS: u64 = 15_000;
@@ -22,17 +22,17 @@ const INTERVAL_MS_MAX: u64 = 120_000;
 const USUAL_INTERVAL_MS: u64 = 11_000;
 /// A store without a heartbeat for more than this is unhealthy. In ms.
 const UNHEALTHY_MS: u64 = 600_000;
-/// The recorded time of a store's last heartbeat can be this much older than the real one, in ms. A new planner
-/// therefore gives each store this long to send a heartbeat before the store can count as down, whatever the record
-/// says.
+/// The recorded time of a store's last heartbeat can be this much older than the real one, in ms. A new
+/// planner therefore gives each store this long to send a heartbeat before the store can count as down,
+/// whatever the record says.
 pub const RECORD_MS_MAX: u64 = 300_000;
 /// A restart takes less than this, in ms.
 const RESTART_MS_MAX: u64 = 60_000;
 /// How long a new planner waits for the first heartbeat of a store without a record, in ms. Three times
 /// `DISCONNECTED_MS`.
 pub(crate) const LEARNING_MS_MAX: u64 = 60_000;
-/// A store with less data than this is not too full while more than this is free on its disk, even if other programs
-/// have filled the rest.
+/// A store with less data than this is not too full while more than this is free on its disk, even if other
+/// programs have filled the rest.
 const SMALL_STORE_BYTES: u64 = 8 << 30;
 /// TiKV rejects leaderships once this part of its disk is used, in per mille.
 const ALMOST_FULL_PER_MILLE: u64 = 950;
@@ -47,7 +47,8 @@ pub(crate) enum Stream {
     /// No stream was seen. A store without leaders opens none.
     Unknown,
     Open,
-    /// The stream broke, and the store has sent no heartbeat since. Commands cannot reach it, and it may be dead.
+    /// The stream broke, and the store has sent no heartbeat since. Commands cannot reach it, and it may be
+    /// dead.
     Closed,
 }
 
@@ -63,7 +64,8 @@ pub(crate) struct Store {
     pub weights: StoreWeights,
     /// None when the store has sent no heartbeat since the planner started.
     pub last_heartbeat: Option<Time>,
-    /// The shorter of the last two intervals that the store has reported, because a single long one is a stall.
+    /// The shorter of the last two intervals that the store has reported, because a single long one is a
+    /// stall.
     pub interval_ms: u64,
     /// The last heartbeat to an earlier leader, if there is a record.
     pub recorded_heartbeat: Option<Time>,
@@ -72,8 +74,8 @@ pub(crate) struct Store {
     pub crashes: Crashes,
     pub send_window: SendWindow,
     pub stream: Stream,
-    /// When the planner began to wait for the first heartbeat. Without a record, the time without a heartbeat counts
-    /// from here.
+    /// When the planner began to wait for the first heartbeat. Without a record, the time without a heartbeat
+    /// counts from here.
     pub awaited_since: Time,
     /// True once the store was found down and its Regions were queued for repair.
     pub is_lost: bool,
@@ -96,7 +98,8 @@ impl Store {
         now.ms_since(self.silent_since())
     }
 
-    /// The last heartbeat, received or recorded. If there is none, the time when the planner began to wait for one.
+    /// The last heartbeat, received or recorded. If there is none, the time when the planner began to wait
+    /// for one.
     pub fn silent_since(&self) -> Time {
         self.last_heartbeat.or(self.recorded_heartbeat).unwrap_or(self.awaited_since)
     }
@@ -109,8 +112,8 @@ impl Store {
         let silent_ms = self.silent_ms(now);
         let is_long = silent_ms >= config.max_store_down_time_ms && self.held_until.is_none();
         let is_new = self.last_heartbeat.is_none();
-        // If the whole cluster was stopped overnight, the record shows every store as silent. Each store gets time to
-        // send its first heartbeat to this planner before its replicas are replaced.
+        // If the whole cluster was stopped overnight, the record shows every store as silent. Each store gets
+        // time to send its first heartbeat to this planner before its replicas are replaced.
         let first_heartbeat_timeout_ms = RECORD_MS_MAX.min(config.max_store_down_time_ms);
         let had_time = !is_new || now.ms_since(self.awaited_since) >= first_heartbeat_timeout_ms;
         let disconnected_ms = self.disconnected_ms();
@@ -146,14 +149,14 @@ impl Store {
         }
     }
 
-    /// For how long this planner has waited for the next heartbeat. Unlike [`Store::silent_ms`], it leaves out the time
-    /// before the planner began.
+    /// For how long this planner has waited for the next heartbeat. Unlike [`Store::silent_ms`], it leaves
+    /// out the time before the planner began.
     pub fn awaited_ms(&self, now: Time) -> u64 {
         now.ms_since(self.last_heartbeat.unwrap_or(self.awaited_since))
     }
 
-    /// True while the last heartbeat is so recent that the store may just be restarting. Operators wait for such a store
-    /// and give up on others. Otherwise, their Regions would wait until a step times out.
+    /// True while the last heartbeat is so recent that the store may just be restarting. Operators wait for
+    /// such a store and give up on others. Otherwise, their Regions would wait until a step times out.
     pub fn may_be_restarting(&self, now: Time) -> bool {
         self.silent_ms(now) < RESTART_MS_MAX
     }
@@ -174,8 +177,8 @@ impl Store {
 
     /// Until when the planner waits for the first heartbeat.
     pub fn awaited_until(&self) -> Time {
-        // A store with a record sends heartbeats regularly. A store without one may not have started yet, so it gets
-        // more time.
+        // A store with a record sends heartbeats regularly. A store without one may not have started yet, so
+        // it gets more time.
         let max_wait_ms = if self.recorded_heartbeat.is_some() { DISCONNECTED_MS } else { LEARNING_MS_MAX };
         self.awaited_since.after_ms(max_wait_ms)
     }
@@ -238,8 +241,8 @@ impl Store {
             .any(|label| label.key.eq_ignore_ascii_case("specialUse") && label.value == "hotRegion")
     }
 
-    /// Checks that the store is likely to accept a leadership. TiKV rejects one without telling PD, for example while its disk
-    /// is almost full or it is behind in applying the log.
+    /// Checks that the store is likely to accept a leadership. TiKV rejects one without telling PD, for
+    /// example while its disk is almost full or it is behind in applying the log.
     pub fn check_accepts_leaders(&self, now: Time) -> Result<(), Refusal> {
         let store = self.meta.id;
         match self.avoided_until(now) {
@@ -253,8 +256,8 @@ impl Store {
         self.used_per_mille().is_some_and(|used| used >= ALMOST_FULL_PER_MILLE)
     }
 
-    /// True if TiKV would reject writes with its default settings. On a disk of less than twice the default reserve, someone must
-    /// have lowered that.
+    /// True if TiKV would reject writes with its default settings. On a disk of less than twice the default
+    /// reserve, someone must have lowered that.
     pub fn rejects_writes(&self) -> bool {
         let StoreStats { capacity_bytes, available_bytes, .. } = self.stats;
         self.is_almost_full() || capacity_bytes >= 2 * RESERVE_BYTES && available_bytes <= RESERVE_BYTES
@@ -287,8 +290,8 @@ impl Store {
         if limit > 0 && count > limit { Err(Refusal::PendingPeers { store, count, limit }) } else { Ok(()) }
     }
 
-    /// Bytes on disk that the store's data takes. If the store has replicas and does not report this value, all used
-    /// space counts.
+    /// Bytes on disk that the store's data takes. If the store has replicas and does not report this value,
+    /// all used space counts.
     pub fn own_bytes(&self) -> u64 {
         match self.stats.used_bytes {
             0 if self.stats.region_count > 0 => {

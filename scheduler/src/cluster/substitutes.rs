@@ -6,8 +6,8 @@ use crate::placement::Place;
 
 /// The rules that can give a peer to `rule` and get the new replica instead, directly or over other rules.
 ///
-/// Example: one rule allows all stores, and another only store 3, which has a replica for the first rule. Then the second
-/// rule can take this replica over, and the new one goes to any store.
+/// Example: one rule allows all stores, and another only store 3, which has a replica for the first rule.
+/// Then the second rule can take this replica over, and the new one goes to any store.
 pub(crate) fn substitutes(cluster: &Cluster, region: &RegionView, rule: usize, now: Time) -> Vec<usize> {
     let list = cluster.rules_of(region);
     if list.rules.len() < 2 {

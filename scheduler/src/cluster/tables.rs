@@ -1,5 +1,5 @@
-//! How many replicas and leaders of each large TiDB table each store has once the running operators are done. A census
-//! counts them again and again, and each operator changes the counts when it starts.
+//! How many replicas and leaders of each large TiDB table each store has once the running operators are done.
+//! A census counts them again and again, and each operator changes the counts when it starts.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -29,8 +29,8 @@ pub(crate) type Tables = BTreeMap<Table, TableCounts>;
 impl Table {
     /// None for a key that is not from TiDB.
     pub fn of(key: &[u8]) -> Option<Table> {
-        // `t` and the ID of the table have 9 bytes, and `x` and the ID of a keyspace 4 more. The keys are encoded in groups of 8
-        // bytes with a marker after each.
+        // `t` and the ID of the table have 9 bytes, and `x` and the ID of a keyspace 4 more. The keys are
+        // encoded in groups of 8 bytes with a marker after each.
         let prefix = match key {
             [b't', _, _, _, _, _, _, _, 0xFF, ..] => key.get(..10)?,
             [b'x', _, _, _, b't', _, _, _, 0xFF, ..] => key.get(..14)?,
@@ -81,8 +81,8 @@ impl Cluster {
         (f64::from(count) + more) / weight.max(Weight(1)).as_f64()
     }
 
-    /// What it does to a table if one store gives a replica or a leadership to another. Each store comes with the number that
-    /// a plan has added to it so far.
+    /// What it does to a table if one store gives a replica or a leadership to another. Each store comes with
+    /// the number that a plan has added to it so far.
     pub fn merit_for_table(
         &self,
         counts: &TableCounts,

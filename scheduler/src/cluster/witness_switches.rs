@@ -1,5 +1,5 @@
-//! Remembers the Regions whose replicas may not become witnesses yet. A replica that becomes a witness drops its data. If a
-//! store fails again and again, each failure would otherwise cost a snapshot.
+//! Remembers the Regions whose replicas may not become witnesses yet. A replica that becomes a witness drops
+//! its data. If a store fails again and again, each failure would otherwise cost a snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -48,8 +48,8 @@ pub(super) fn region_levels(cluster: &Cluster, slot: Slot, store: StoreId) -> Ve
     standing_out(store, levels.filter(|(_, level)| *level > 0.0).collect(), 0.0)
 }
 
-/// True if the stores would be more even with another leader, or with one of the Region's replicas on another store that its
-/// rules allow.
+/// True if the stores would be more even with another leader, or with one of the Region's replicas on another
+/// store that its rules allow.
 pub(super) fn is_worth_moving(cluster: &Cluster, slot: Slot, now: Time) -> bool {
     let Some(footprint) = cluster.heat.footprint(slot, &cluster.index) else { return false };
     let view = cluster.index.view(slot);

@@ -38,8 +38,8 @@ pub struct RegionExplanation {
     pub region: RegionId,
     /// True when the Region satisfies its rule.
     pub is_healthy: bool,
-    /// Refusals that a check gives now, in the order in which they were found. For a healthy Region: how a replica shares
-    /// its location although a less crowded one is free.
+    /// Refusals that a check gives now, in the order in which they were found. For a healthy Region: how a
+    /// replica shares its location although a less crowded one is free.
     pub now: Vec<Refusal>,
     /// The Region's part of the load that the store of its leader should have.
     pub levels: Vec<LoadLevel>,
@@ -59,12 +59,13 @@ pub struct RegionExplanation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreExplanation {
     pub summary: StoreSummary,
-    /// Size that the balance aims for, in bytes. None before the balance may run, or when the store takes no part in
-    /// it.
+    /// Size that the balance aims for, in bytes. None before the balance may run, or when the store takes no
+    /// part in it.
     pub target_size_bytes: Option<u64>,
     /// Why the store has no target size although it serves. None if the rules that allow it have no Regions.
     pub exclusion: Option<Refusal>,
-    /// Its reads and writes compared with its share. Empty without load, or while the store's load is not known.
+    /// Its reads and writes compared with its share. Empty without load, or while the store's load is not
+    /// known.
     pub levels: Vec<LoadLevel>,
     pub verdict: LoadVerdict,
     /// The store's limits, and how much of each is left.
@@ -83,8 +84,8 @@ pub struct StoreExplanation {
     pub kept: Vec<Noted>,
 }
 
-/// A store's numbers from the Region index. Sizes are in bytes. They come from the estimates in Region heartbeats, and
-/// each Region counts as at least 1 MiB.
+/// A store's numbers from the Region index. Sizes are in bytes. They come from the estimates in Region
+/// heartbeats, and each Region counts as at least 1 MiB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreSummary {
     pub store: StoreId,
@@ -119,7 +120,8 @@ pub struct StoreSummary {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreFit {
     pub store: StoreId,
-    /// All filters that refuse the store now, in the planner's order. Empty when the store may take the replica.
+    /// All filters that refuse the store now, in the planner's order. Empty when the store may take the
+    /// replica.
     pub refuses: Vec<Refusal>,
     /// Why the Region gets no replica now on any store.
     pub waits: Vec<Refusal>,
@@ -129,8 +131,8 @@ pub struct StoreFit {
     pub chosen: Option<StoreChoice>,
     /// Size of the store's replicas after all running operators are done, in bytes.
     pub holds_bytes: u64,
-    /// Size that the balance aims for, in bytes. None before the balance may run, or when the store takes no part in
-    /// it.
+    /// Size that the balance aims for, in bytes. None before the balance may run, or when the store takes no
+    /// part in it.
     pub target_bytes: Option<u64>,
 }
 

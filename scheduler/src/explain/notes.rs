@@ -1,5 +1,5 @@
-//! The history behind explanations: refusals by Region and store, how operators ended, and counters. Memory is bounded by
-//! dropping the oldest records first.
+//! The history behind explanations: refusals by Region and store, how operators ended, and counters. Memory
+//! is bounded by dropping the oldest records first.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -8,7 +8,8 @@ use crate::last_hour::LastHour;
 use crate::model::{LimitKind, RegionId, StoreId, Time};
 use crate::refusal::{Refusal, RefusalKind};
 
-/// At most this many Regions and stores have notes. The one without a new note for the longest time is dropped.
+/// At most this many Regions and stores have notes. The one without a new note for the longest time is
+/// dropped.
 const SUBJECTS_MAX: usize = 10_000;
 /// Notes of each kind per Region or store.
 const NOTES_MAX: usize = 8;

@@ -46,7 +46,8 @@ fn repairs_off(config: &Config) -> Option<Refusal> {
     switches.into_iter().find(|(is_on, _)| !is_on).map(|(_, item)| Refusal::SwitchedOff(item))
 }
 
-/// The stores in service that could lead Regions, if users have evicted the leaders of all of them. Otherwise empty.
+/// The stores in service that could lead Regions, if users have evicted the leaders of all of them. Otherwise
+/// empty.
 fn all_evicted(cluster: &Cluster, now: Time) -> Vec<StoreId> {
     if cluster.config.evict_leaders.is_empty() {
         return Vec::new();

@@ -10,18 +10,21 @@ use crate::operator::OperatorController;
 use crate::refusal::{Refusal, RefusalKind};
 use crate::survey::{Drain, RepairStop};
 
-/// Regions that are examined for each drain, and for all repairs together. Each one needs a check of all stores.
+/// Regions that are examined for each drain, and for all repairs together. Each one needs a check of all
+/// stores.
 const DRAIN_CHECKS: usize = 8;
 const REPAIR_CHECKS: usize = 16;
-/// Regions that are examined for all drains together, at least one per drain. With more drains, each one gets fewer.
+/// Regions that are examined for all drains together, at least one per drain. With more drains, each one gets
+/// fewer.
 const DRAINS_CHECKS: usize = 64;
-/// The Regions to examine for repairs are chosen from this many, in the order of repair. Regions on a drained store are
-/// skipped, because the drain reports them, and there may be many.
+/// The Regions to examine for repairs are chosen from this many, in the order of repair. Regions on a drained
+/// store are skipped, because the drain reports them, and there may be many.
 const REPAIR_SCAN: usize = 2_048;
-/// A store limit that lets less than one replica pass in this time, in ms, is reported as a stop. Users would not
-/// expect to wait longer for the next replica.
+/// A store limit that lets less than one replica pass in this time, in ms, is reported as a stop. Users would
+/// not expect to wait longer for the next replica.
 const REFILL_MS_MAX: u64 = 10 * 60 * 1_000;
-/// A Region is reported when this many of its operators timed out in a row. A single timeout may be a coincidence.
+/// A Region is reported when this many of its operators timed out in a row. A single timeout may be a
+/// coincidence.
 const TIMEOUTS_MIN: u64 = 2;
 
 /// The progress of all stores that are being removed.
@@ -44,8 +47,8 @@ fn checks_per_drain(cluster: &Cluster) -> usize {
     (DRAINS_CHECKS / leaving(cluster).count().max(1)).clamp(1, DRAIN_CHECKS)
 }
 
-/// True when the planner knows the stores well enough to report missing targets. A new planner has not received their
-/// heartbeats yet.
+/// True when the planner knows the stores well enough to report missing targets. A new planner has not
+/// received their heartbeats yet.
 fn knows_stores(cluster: &Cluster, now: Time) -> bool {
     let mut up = cluster.stores.iter().filter(|s| s.state() == StoreState::Up);
     now.ms_since(cluster.began) >= LEARNING_MS_MAX || up.all(|s| s.last_heartbeat.is_some())
@@ -60,8 +63,8 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     let checked: Vec<RegionId> = first.take(checks).map(|slot| index.counters(slot).id()).collect();
     let held_up = |region: &RegionId| Some((*region, held_up(control, now, *region)?));
     let waiting: Vec<_> = checked.iter().filter_map(held_up).collect();
-    // The drain is stopped only if all examined Regions are stopped. One that makes progress or waits for its turn
-    // shows that the drain continues.
+    // The drain is stopped only if all examined Regions are stopped. One that makes progress or waits for its
+    // turn shows that the drain continues.
     let stopped = stops(&waiting, checked.len(), left).into_iter().reduce(|mut all, other| {
         all.regions.extend(other.regions);
         all
@@ -83,8 +86,8 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     }
 }
 
-/// Returns the repairs that are refused for a lasting reason, the number of all repairs, and why one of them waits. Regions on
-/// drained stores are left out, because the drain reports them.
+/// Returns the repairs that are refused for a lasting reason, the number of all repairs, and why one of them
+/// waits. Regions on drained stores are left out, because the drain reports them.
 pub(super) fn repairs(control: &OperatorController, now: Time) -> (Vec<RepairStop>, u64, Option<Refusal>) {
     let cluster = &control.cluster;
     let drained = |region: &RegionId| {
@@ -115,8 +118,8 @@ fn refused(control: &OperatorController, now: Time, region: RegionId) -> Option<
     (stops_all(decided) || knows_stores(&control.cluster, now)).then(|| decided.clone())
 }
 
-/// Why a replica does not move: a refusal, or repeated timeouts of its operators. The timeouts count even while another
-/// operator runs.
+/// Why a replica does not move: a refusal, or repeated timeouts of its operators. The timeouts count even
+/// while another operator runs.
 fn held_up(control: &OperatorController, now: Time, region: RegionId) -> Option<Refusal> {
     match refused(control, now, region) {
         Some(refusal) if lasts(&refusal) => Some(refusal),
@@ -171,8 +174,8 @@ fn stops(waiting: &[(RegionId, Refusal)], looked: usize, in_all: u64) -> Vec<Rep
 fn lasts(refusal: &Refusal) -> bool {
     match refusal {
         Refusal::OperatorLimit { limit, .. } => *limit == 0,
-        // Use the whole time between two replicas, not the remaining time. Otherwise, the answer would change back and
-        // forth.
+        // Use the whole time between two replicas, not the remaining time. Otherwise, the response would
+        // change back and forth.
         Refusal::StoreLimit { .. } => refusal.refill_ms().is_some_and(|ms| ms > REFILL_MS_MAX),
         Refusal::Halted
         | Refusal::SwitchedOff(_)

@@ -18,9 +18,9 @@ pub(crate) fn region_fit(control: &OperatorController, now: Time, region: &Regio
     control.cluster.fit(region, &steps, now)
 }
 
-/// Checks whether the store would get a replica of the Region now, and lists all reasons against it. None when the
-/// store is unknown. The error is `UnknownRegion` when the index does not have the Region. It checks all stores at most
-/// three times.
+/// Checks whether the store would get a replica of the Region now, and lists all reasons against it. None
+/// when the store is unknown. The error is `UnknownRegion` when the index does not have the Region. It checks
+/// all stores at most three times.
 pub(crate) fn why_not_store(
     control: &OperatorController,
     now: Time,
@@ -80,7 +80,8 @@ pub(crate) fn why_not_store(
     }))
 }
 
-/// Why the rules of this Region keep a new replica off the store. `opening` is the place that a repair has to fill.
+/// Why the rules of this Region keep a new replica off the store. `opening` is the place that a repair has to
+/// fill.
 fn refused_by_rules(
     cluster: &Cluster,
     region: &RegionView,

@@ -18,12 +18,12 @@ use crate::planner::Planner;
 use crate::refusal::Refusal;
 use crate::region_index::{RegionIndex, RegionLoader};
 
-/// Maximum number of concurrent operators of each kind. Each store may send and receive this many replicas, so no operator
-/// waits for another one.
+/// Maximum number of concurrent operators of each kind. Each store may send and receive this many replicas,
+/// so no operator waits for another one.
 const OPERATORS_MAX: usize = 4;
 
-/// A planner with the same stores, settings and Regions, and with the change. It has no operators. The lost stores are still
-/// there, but lead no Region that has a majority without them.
+/// A planner with the same stores, settings and Regions, and with the change. It has no operators. The lost
+/// stores are still there, but lead no Region that has a majority without them.
 pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Result<Planner, Refusal> {
     let config = unhindered(change.config.as_ref().unwrap_or(&input.config));
     let stores = stores_after(input, change)?;
@@ -52,8 +52,8 @@ pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Re
 
 /// The configuration without limits that only delay operators.
 ///
-/// Merges and schedulers that never end are left out, because they would hide the effect of the change. So are
-/// splits of hot Regions, because the load of their parts is not known.
+/// Merges and schedulers that never end are left out, because they would hide the effect of the change. So
+/// are splits of hot Regions, because the load of their parts is not known.
 fn unhindered(config: &Config) -> Config {
     let survives_out = |scheduler: &SchedulerName| {
         SchedulerName::ENDLESS.contains(scheduler) || *scheduler == SchedulerName::SplitBucket
@@ -122,7 +122,8 @@ fn usual_capacity(stores: &Stores) -> u64 {
     sizes.get(sizes.len() / 2).copied().unwrap_or(0)
 }
 
-/// A copy of the Regions, and the highest ID of a Region or peer. Like any reader, it does not disturb the planner.
+/// A copy of the Regions, and the highest ID of a Region or peer. Like any reader, it does not disturb the
+/// planner.
 fn regions_without(reader: &RegionReader, lost: &[StoreId]) -> (RegionIndex, u64) {
     let mut loader = RegionLoader::new(Time(0), reader.len());
     let mut last_id = 0_u64;
@@ -136,7 +137,8 @@ fn regions_without(reader: &RegionReader, lost: &[StoreId]) -> (RegionIndex, u64
     (loader.finish(), last_id)
 }
 
-/// The Region after its present change of peers, and after the election of another leader if its store is lost.
+/// The Region after its present change of peers, and after the election of another leader if its store is
+/// lost.
 fn settled(view: RegionView, lost: &[StoreId]) -> RegionReport {
     let mut report = RegionReport { pending: Vec::new(), ..report_of(view) };
     for peer in &mut report.meta.peers {

@@ -1,9 +1,10 @@
-//! Predicts what the planner does after a change, such as the removal of a store. A copy of the planner gets the change and
-//! plans until nothing is left to do. Each of its operators is carried out at once. The balance of sizes can plan
-//! millions of moves, so these are carried out in large batches, without operators.
+//! Predicts what the planner does after a change, such as the removal of a store. A copy of the planner gets
+//! the change and plans until nothing is left to do. Each of its operators is carried out at once. The
+//! balance of sizes can plan millions of moves, so these are carried out in large batches, without operators.
 //!
-//! The planner's thread only copies stores, settings and the list of hot Regions ([`ForecastInput`]). The Regions themselves
-//! are read like by any other reader (`copy`), and the rest is computed on the caller's thread (`trial`).
+//! The planner's thread only copies stores, settings and the list of hot Regions ([`ForecastInput`]). The
+//! Regions themselves are read like by any other reader (`copy`), and the rest is computed on the caller's
+//! thread (`trial`).
 
 mod copy;
 mod duration;
@@ -29,7 +30,8 @@ use trial::Trial;
 /// At most this many Regions without a place are named.
 const NAMED_MAX: usize = 20;
 
-/// A change of the cluster to try out. The default changes nothing, and then the forecast shows what the planner does anyway.
+/// A change of the cluster to try out. The default changes nothing, and then the forecast shows what the
+/// planner does anyway.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterChange {
     /// These stores are removed. They give their replicas away.
@@ -81,11 +83,14 @@ pub struct Forecast {
     pub causes: BTreeMap<Cause, CauseWork>,
     /// None if nothing moves, or if nothing limits the speed.
     pub duration: Option<ForecastDuration>,
-    /// The idlest of the stores that join, after the moves that balance load. None if there are no such moves.
+    /// The idlest of the stores that join, after the moves that balance load. None if there are no such
+    /// moves.
     pub joined_load: Option<LoadLevel>,
-    /// How long the store limits delay the moves that balance load, in ms. These moves come first. None if no limit does.
+    /// How long the store limits delay the moves that balance load, in ms. These moves come first. None if no
+    /// limit does.
     pub load_ms: Option<u64>,
-    /// Regions that do not satisfy their rules in the end, because a replica finds no place or a majority is lost.
+    /// Regions that do not satisfy their rules in the end, because a replica finds no place or a majority is
+    /// lost.
     pub unplaced: u64,
     /// Those of them that have no majority. They can be neither read nor written.
     pub without_majority: u64,
@@ -93,8 +98,8 @@ pub struct Forecast {
     pub fragile: Option<(String, u64)>,
     /// Some of them, at most 20.
     pub named: Vec<UnplacedRegion>,
-    /// Regions that the balance moves only after a few minutes, because they were just scattered. The forecast does not
-    /// wait for that.
+    /// Regions that the balance moves only after a few minutes, because they were just scattered. The
+    /// forecast does not wait for that.
     pub recently_scattered: u64,
 }
 
@@ -159,9 +164,9 @@ impl ForecastInput {
         }
     }
 
-    /// Tries out the change. This takes as much memory as the Region index, and seconds for a million Regions, so do not
-    /// call it on the planner's thread. `should_continue` is called before each operator and move. Once it returns false, the planning
-    /// ends.
+    /// Tries out the change. This takes as much memory as the Region index, and seconds for a million
+    /// Regions, so do not call it on the planner's thread. `should_continue` is called before each operator
+    /// and move. Once it returns false, the planning ends.
     ///
     /// # Errors
     /// `UnknownStore`, `StoreLeaves` for a store that was removed for good, or `Full` for too many stores.

@@ -21,7 +21,8 @@ use crate::refusal::Refusal;
 use crate::schedulers::{MoveOutcome, move_outcome};
 use crate::store_map::StoreMap;
 
-/// Age of the copy at its start in ms. A planner of this age waits for nothing that an earlier one may have begun.
+/// Age of the copy at its start in ms. A planner of this age waits for nothing that an earlier one may have
+/// begun.
 const AGE_MS: u64 = 60 * 60 * 1_000;
 
 /// A planner whose operators are carried out at once.
@@ -145,7 +146,8 @@ impl Trial {
             return Some(refusal);
         }
         let mut refusals = self.planner.explain_region(self.now, region)?.now;
-        // The last refusal sums up those of the single stores. A rule with too few stores is the cause of them.
+        // The last refusal sums up those of the single stores. A rule with too few stores is the cause of
+        // them.
         let short_rule =
             refusals.iter().find(|refusal| matches!(refusal, Refusal::TooFewStores { .. })).cloned();
         short_rule.or_else(|| refusals.pop())
@@ -168,7 +170,8 @@ impl Trial {
         self.started.pop_front()
     }
 
-    /// Carries out the moves that the balance of sizes has planned. Returns false if `should_continue` has ended it before.
+    /// Carries out the moves that the balance of sizes has planned. Returns false if `should_continue` has
+    /// ended it before.
     fn carry_out_plan(&mut self, should_continue: &mut impl FnMut() -> bool) -> bool {
         if self.planner.control.may_start(OperatorKind::Region).is_err() {
             return true;
@@ -213,8 +216,8 @@ impl Trial {
         cluster.index.replace_peers(edits, slot, &peers, leader);
     }
 
-    /// Reports the Region as it is after all steps. This ends the operator, and the planner starts the next ones. Returns
-    /// false if the operator has already ended.
+    /// Reports the Region as it is after all steps. This ends the operator, and the planner starts the next
+    /// ones. Returns false if the operator has already ended.
     fn carry_out(&mut self, operator: &OperatorView) -> bool {
         let cluster = &self.planner.control.cluster;
         let is_running = self.planner.control.kind(operator.region).is_some();
@@ -249,7 +252,8 @@ impl Trial {
         }
     }
 
-    /// Counts one operator: the replicas that come and go, the space that they take on the disks, and a change of the leader.
+    /// Counts one operator: the replicas that come and go, the space that they take on the disks, and a
+    /// change of the leader.
     fn count(
         &mut self,
         cause: Cause,
@@ -289,7 +293,8 @@ impl Trial {
         }
     }
 
-    /// Splits the Region into parts of equal size, because nobody knows where its data is. The last part keeps the ID.
+    /// Splits the Region into parts of equal size, because nobody knows where its data is. The last part
+    /// keeps the ID.
     fn split(&mut self, view: RegionView, keys: &[Bytes]) {
         let mut last = report_of(view);
         let keys: Vec<&Bytes> = keys.iter().filter(|key| last.meta.can_split_at(key)).collect();

@@ -5,10 +5,11 @@ use super::{Heat, Hottest, INTERVALS_S, StoreHeat};
 use crate::index::{Index, ListRole, Slot, flag};
 use crate::model::{Load, RegionId, StoreId, Time, Traffic};
 
-/// After a Region has moved, reports show only a part of its load, so the planner goes by what it knew before. In ms: a
-/// little more than the time between two Region heartbeats.
+/// After a Region has moved, reports show only a part of its load, so the planner goes by what it knew
+/// before. In ms: a little more than the time between two Region heartbeats.
 const CARRIED_MS: u64 = 70_000;
-/// Beyond this number, only the loads of hot Regions are carried. The others seem idle until their next heartbeat.
+/// Beyond this number, only the loads of hot Regions are carried. The others seem idle until their next
+/// heartbeat.
 const CARRIED_MAX: usize = 16_384;
 
 /// The load of a Region whose own reports cannot be trusted yet.
@@ -20,7 +21,8 @@ pub(super) struct Carried {
 }
 
 impl Carried {
-    /// Takes the reads that a store has counted from `began` on. Returns false if the Region has moved since then.
+    /// Takes the reads that a store has counted from `began` on. Returns false if the Region has moved since
+    /// then.
     pub fn reads_reported(&mut self, store: StoreId, load: Load, began: Time) -> bool {
         let is_whole = began >= self.since;
         let replicas = self.footprint.replicas.iter_mut();
@@ -32,7 +34,8 @@ impl Carried {
 impl Heat {
     /// The load of a Region on its stores. None if it has none, which costs little to find out.
     ///
-    /// The tables of the stores know the busiest Regions. For all others, the last Region heartbeat has to do.
+    /// The tables of the stores know the busiest Regions. For all others, the last Region heartbeat has to
+    /// do.
     pub fn footprint(&self, slot: Slot, index: &Index) -> Option<Footprint> {
         let counters = index.counters(slot);
         if let Some(carried) = self.carried.get(&counters.id()) {
@@ -63,7 +66,8 @@ impl Heat {
         Some(Footprint { written, replicas: holders.iter().copied().map(replica).collect() })
     }
 
-    /// A Region may have other replicas or another leader now. `before` is its footprint from before the index knew that.
+    /// A Region may have other replicas or another leader now. `before` is its footprint from before the
+    /// index knew that.
     pub fn region_moved(
         &mut self,
         slot: Slot,
@@ -86,7 +90,8 @@ impl Heat {
         }
     }
 
-    /// The store no longer lists these Regions as read, although their last heartbeats may still show many reads.
+    /// The store no longer lists these Regions as read, although their last heartbeats may still show many
+    /// reads.
     pub(super) fn reads_ended(&mut self, store: StoreId, regions: &[RegionId], index: &Index, now: Time) {
         for region in regions {
             let known = index.find(*region).and_then(|slot| self.footprint(slot, index));

@@ -1,4 +1,5 @@
-//! The load that one Region causes on each of its stores, and how that changes if its replicas or its leader move.
+//! The load that one Region causes on each of its stores, and how that changes if its replicas or its leader
+//! move.
 
 use smallvec::SmallVec;
 

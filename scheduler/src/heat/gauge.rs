@@ -1,14 +1,14 @@
-//! Estimates the present load of a store. Its reports are late and noisy, so the estimate is their mean over up to three
-//! minutes. When a Region arrives or leaves, the estimate changes by that Region's load immediately. Decisions therefore need
-//! not wait until reports show the effect of earlier ones.
+//! Estimates the present load of a store. Its reports are late and noisy, so the estimate is their mean over
+//! up to three minutes. When a Region arrives or leaves, the estimate changes by that Region's load
+//! immediately. Decisions therefore need not wait until reports show the effect of earlier ones.
 
 use super::measures::{MEASURES, Measures, meaning};
 use crate::model::{LoadKind, Time};
 
 /// The mean covers at most this many reports.
 const REPORTS_MAX: f64 = 18.0;
-/// A report is an outlier from this many standard deviations on, plus this part of the mean. Two outliers in a row on the
-/// same side show that the load has changed.
+/// A report is an outlier from this many standard deviations on, plus this part of the mean. Two outliers in
+/// a row on the same side show that the load has changed.
 const OUTLIER_DEVIATIONS: f64 = 3.0;
 const OUTLIER_PART: f64 = 0.05;
 /// The same for the first reports, which say too little about the noise.
@@ -26,8 +26,8 @@ pub(crate) struct Gauge {
     /// Number of all reports.
     pub reports: u64,
     reported: Time,
-    /// The changes since the last report, each multiplied by the seconds between that report and the change. The next report
-    /// lacks this much of the present load.
+    /// The changes since the last report, each multiplied by the seconds between that report and the change.
+    /// The next report lacks this much of the present load.
     unreported: Measures,
 }
 
@@ -48,7 +48,8 @@ impl Gauge {
         Measures::from_fn(|m| self.estimates[m].mean)
     }
 
-    /// How far the estimate may be from the true mean, because of noise or a change that only one report has shown so far.
+    /// How far the estimate may be from the true mean, because of noise or a change that only one report has
+    /// shown so far.
     pub fn noise(&self) -> Measures {
         let noise = |it: Estimate| {
             NOISE_ERRORS * (it.variance / (1.0 + it.weight / RELATED_REPORTS)).sqrt() + it.outlier.abs()
@@ -100,7 +101,8 @@ impl Estimate {
             (self.mean, self.weight, self.outlier) = (load, 1.0, 0.0);
             return;
         }
-        // As in a Kalman filter, the earlier reports count the less, the larger the doubt is compared with the noise.
+        // As in a Kalman filter, the earlier reports count the less, the larger the doubt is compared with
+        // the noise.
         if doubt > 0.0 {
             let variance = self.variance + (OUTLIER_PART * self.mean).powi(2) + f64::EPSILON;
             self.weight *= variance / (variance + self.weight * doubt * doubt);

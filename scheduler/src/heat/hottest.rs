@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::average::Average;
 use crate::model::{Load, RegionId, Time, Traffic};
 
-/// Regions that are kept per store and kind of load. When the table is full, the Region with the lowest load leaves.
+/// Regions that are kept per store and kind of load. When the table is full, the Region with the lowest load
+/// leaves.
 const REGIONS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,8 +40,8 @@ impl Hottest {
         self.0.retain(|region, _| stays(*region));
     }
 
-    /// Adds a report of a hot Region. Returns the Region that had to leave for it. `least` is the lowest load of hot
-    /// Regions.
+    /// Adds a report of a hot Region. Returns the Region that had to leave for it. `least` is the lowest load
+    /// of hot Regions.
     pub fn report(&mut self, region: RegionId, load: Load, least: Traffic, now: Time) -> Option<RegionId> {
         let is_full = self.0.len() >= REGIONS_MAX && !self.0.contains_key(&region);
         let heats = self.0.iter().map(|(region, hot)| (heat(hot.load.mean, least), *region));

@@ -7,7 +7,8 @@ use crate::model::{Load, LoadKind, LoadMeasure};
 
 pub(crate) const MEASURES: usize = 8;
 
-/// The bytes, keys, queries and CPU time of reads, and then those of writes. A change of load can be negative.
+/// The bytes, keys, queries and CPU time of reads, and then those of writes. A change of load can be
+/// negative.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Measures(pub [f64; MEASURES]);
 

@@ -1,7 +1,7 @@
 //! The load of each store, and the Regions that cause it.
 //!
-//! Stores report their totals, and the Regions that are read most. Leaders of Regions report writes. A Region is hot
-//! when it has clearly more load than the mean Region, and enough to matter for a store. Only
+//! Stores report their totals, and the Regions that are read most. Leaders of Regions report writes. A Region
+//! is hot when it has clearly more load than the mean Region, and enough to matter for a store. Only
 //! `balance-hot-region-scheduler` moves hot Regions to balance anything.
 
 mod average;
@@ -30,18 +30,19 @@ pub(crate) use measures::{MEASURES, Measures, is_replicated, meaning};
 
 /// A Region is hot from this ratio to the mean on.
 pub(crate) const HOT_RATIO: f64 = 1.15;
-/// A Region with a lower part of a store's mean load is never hot. This keeps the number of hot Regions low when there
-/// are many Regions with different loads.
+/// A Region with a lower part of a store's mean load is never hot. This keeps the number of hot Regions low
+/// when there are many Regions with different loads.
 pub(crate) const STORE_PART_MIN: f64 = 0.001;
 /// Number of reports after which a load counts.
 pub(crate) const REPORTS_MIN: u64 = 2;
-/// Intervals in seconds for which the traffic in a Region heartbeat counts. A shorter one says little. Leaders of idle Regions report
-/// every few minutes. A longer interval comes from a new leader, and begins before it led.
+/// Intervals in seconds for which the traffic in a Region heartbeat counts. A shorter one says little.
+/// Leaders of idle Regions report every few minutes. A longer interval comes from a new leader, and begins
+/// before it led.
 const INTERVALS_S: RangeInclusive<u64> = 3..=900;
 /// Default of the lowest load per second of hot Regions, as in tikv/pd.
 pub(crate) const HOT_RATES_MIN: Traffic = Traffic { bytes: 100, keys: 10, queries: 10, cpu_percent: 10 };
-/// The lowest loads of hot Regions are computed anew after one in this many stores has reported. With fewer stores, each
-/// report changes them.
+/// The lowest loads of hot Regions are computed anew after one in this many stores has reported. With fewer
+/// stores, each report changes them.
 const STORES_PART: usize = 32;
 /// A store serves follower reads if its followers have more than this part of the reads that it lists.
 const FOLLOWER_PART_MIN: f64 = 0.25;
@@ -59,8 +60,8 @@ pub(crate) struct Heat {
     least_written: Traffic,
     /// Number of reports that still leave these two as they are.
     least_stays_for: usize,
-    /// Keys at which hot Regions can be split. `None` after an attempt: if the store refuses the split, other changes get
-    /// their turn. An entry lasts while the Region is hot and keeps its range.
+    /// Keys at which hot Regions can be split. `None` after an attempt: if the store refuses the split, other
+    /// changes get their turn. An entry lasts while the Region is hot and keeps its range.
     split_keys: BTreeMap<RegionId, Option<Bytes>>,
     /// The same for the keys and the hot degree of the hottest bucket.
     hot_buckets: BTreeMap<RegionId, Option<(KeyRange, u64)>>,
@@ -216,8 +217,8 @@ impl Heat {
         self.reads_ended(store, &ended, index, now);
     }
 
-    /// The present writes to all learners on a store, by the reports of their leaders. This replaces the totals of TiFlash,
-    /// which counts in other units than the Regions that the balance of load moves.
+    /// The present writes to all learners on a store, by the reports of their leaders. This replaces the
+    /// totals of TiFlash, which counts in other units than the Regions that the balance of load moves.
     pub fn writes_to_learners(&self, store: StoreId, index: &Index) -> Load {
         let learners = index.store(store).into_iter().flat_map(|lists| lists.role(ListRole::Learner).all(0));
         let loads = learners.filter_map(|slot| Some(self.footprint(slot, index)?.on(store)));
@@ -276,7 +277,8 @@ impl Heat {
         self.split_keys.insert(region, None);
     }
 
-    /// Notes the hottest bucket of a hot Region, with its hot degree. None: no bucket is hotter than the others.
+    /// Notes the hottest bucket of a hot Region, with its hot degree. None: no bucket is hotter than the
+    /// others.
     pub fn set_hot_bucket(&mut self, region: RegionId, bucket: Option<(KeyRange, u64)>, index: &Index) {
         let is_hot = index.find(region).is_some_and(|slot| index.counters(slot).has(flag::HOT));
         if self.hot_buckets.get(&region) == Some(&None) {
@@ -298,8 +300,9 @@ impl Heat {
         self.hot_buckets.insert(region, None);
     }
 
-    /// The Region was split or merged. Its store reports the reads of the parts soon, but writes take minutes to show. So a
-    /// Region keeps its writes, as the end of a table with ascending keys does, unless the planner has split it to divide them.
+    /// The Region was split or merged. Its store reports the reads of the parts soon, but writes take minutes
+    /// to show. So a Region keeps its writes, as the end of a table with ascending keys does, unless the
+    /// planner has split it to divide them.
     pub fn range_changed(&mut self, region: &RegionMeta) {
         let was_asked = [
             self.split_keys.remove(&region.id) == Some(None),
@@ -316,7 +319,8 @@ impl Heat {
         }
     }
 
-    /// True when the Region was hot on one of its stores in the last two reports, or before it moved a moment ago.
+    /// True when the Region was hot on one of its stores in the last two reports, or before it moved a moment
+    /// ago.
     pub fn is_hot(&self, slot: Slot, index: &Index) -> bool {
         let counters = index.counters(slot);
         let is_listed = |heat: &StoreHeat| {
@@ -411,7 +415,8 @@ impl Heat {
             bytes: least(read.bytes, regions, min.bytes),
             keys: least(read.keys, regions, min.keys),
             queries: least(read.queries, regions, min.queries),
-            // Only this list tells which Regions use the CPU, so it also has those that are not hot for that alone.
+            // Only this list tells which Regions use the CPU, so it also has those that are not hot for that
+            // alone.
             cpu_percent: least(read.cpu_percent, regions, 0),
         };
         // Every replica stores what is written. Only the leader executes the queries.
@@ -432,7 +437,8 @@ impl Heat {
         }
     }
 
-    /// Sets the flag of a Region when it is in a table of one of its stores, and clears it otherwise. Returns the flag.
+    /// Sets the flag of a Region when it is in a table of one of its stores, and clears it otherwise. Returns
+    /// the flag.
     fn set_flag(&self, region: RegionId, index: &Index) -> bool {
         let Some(slot) = index.find(region) else { return false };
         let is_listed =

@@ -1,5 +1,5 @@
-//! A ring buffer with the Regions that changed last. The planner writes it. Readers follow it and never block the
-//! planner, for example to write the Region file or to stream changes to other members.
+//! A ring buffer with the Regions that changed last. The planner writes it. Readers follow it and never block
+//! the planner, for example to write the Region file or to stream changes to other members.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{
@@ -11,15 +11,16 @@ use std::sync::atomic::{
 use super::reader::RegionReader;
 use crate::model::RegionId;
 
-/// Changes in the ring. A reader that falls behind by more reads all Regions again. So this is more than the Regions that
-/// stores report to an empty PD within the time of such a pass.
+/// Changes in the ring. A reader that falls behind by more reads all Regions again. So this is more than the
+/// Regions that stores report to an empty PD within the time of such a pass.
 const KEPT: usize = CHUNKS * CHUNK;
 const CHUNKS: usize = 16;
 const CHUNK: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
-    /// The ring in parts, which get their memory when they are first used. A small cluster needs only the first.
+    /// The ring in parts, which get their memory when they are first used. A small cluster needs only the
+    /// first.
     ids: [OnceLock<Box<[AtomicU64]>>; CHUNKS],
     /// Changes since the index was created.
     count: AtomicU64,
@@ -29,8 +30,8 @@ impl Changes {
     /// Adds a change. Only one thread may call this.
     pub fn note(&self, id: RegionId) {
         let count = self.count.load(Relaxed);
-        // A reader that sees the new ID must also see the count before it. The reader then knows that it may have
-        // missed a change.
+        // A reader that sees the new ID must also see the count before it. The reader then knows that it may
+        // have missed a change.
         fence(Release);
         let (chunk, at) = place(count);
         let ids = self.ids[chunk].get_or_init(|| (0..CHUNK).map(|_| AtomicU64::new(0)).collect());
@@ -72,9 +73,9 @@ impl RegionReader {
         self.shared.changes.count()
     }
 
-    /// The Regions that changed since `mark`, and the next mark. Each Region occurs once. They are ordered by ID, because
-    /// [`RegionReader::region_refs_by_id`] is fastest then. At most `limit` changes are read. None when too many changes
-    /// came since: then any Region may have changed.
+    /// The Regions that changed since `mark`, and the next mark. Each Region occurs once. They are ordered by
+    /// ID, because [`RegionReader::region_refs_by_id`] is fastest then. At most `limit` changes are read.
+    /// None when too many changes came since: then any Region may have changed.
     #[must_use]
     pub fn changes_since(&self, mark: u64, limit: usize) -> Option<(Vec<RegionId>, u64)> {
         let mut ids = self.shared.changes.from(mark, limit)?;

@@ -1,5 +1,5 @@
-//! Frequently changed data: one set of atomic counters per Region, addressed by its slot. A heartbeat that changes only
-//! counters writes nothing else.
+//! Frequently changed data: one set of atomic counters per Region, addressed by its slot. A heartbeat that
+//! changes only counters writes nothing else.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -49,8 +49,8 @@ const CPU_PERCENT_MAX: u16 = flag::QUERIES - 1;
 /// Resolution of heartbeat times in ms. With it, 32 bits last for 17 years.
 pub(crate) const HEARTBEAT_UNIT_MS: u64 = 128;
 
-/// The counters of one Region, in one cache line. Each field is consistent by itself. A reader that needs all fields
-/// from the same Region checks `id` after reading.
+/// The counters of one Region, in one cache line. Each field is consistent by itself. A reader that needs all
+/// fields from the same Region checks `id` after reading.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub(crate) struct Counters {
@@ -86,8 +86,8 @@ impl Counters {
         PageNo(self.page.load(Relaxed))
     }
 
-    /// The highest known term. A term that does not fit in 32 bits is stored as `u32::MAX`. From then on, only epochs
-    /// distinguish newer leaders from older ones.
+    /// The highest known term. A term that does not fit in 32 bits is stored as `u32::MAX`. From then on,
+    /// only epochs distinguish newer leaders from older ones.
     pub fn term(&self) -> u64 {
         u64::from(self.term.load(Relaxed))
     }
@@ -210,8 +210,9 @@ impl SharedColumns {
         Some(read(counters, unhealthy_peers))
     }
 
-    /// The down and pending peers of this Region, if there are any. It reads the Region's counters only if the side table
-    /// has an entry for the slot. This saves lookups that need no counters an expensive cache miss.
+    /// The down and pending peers of this Region, if there are any. It reads the Region's counters only if
+    /// the side table has an entry for the slot. This saves lookups that need no counters an expensive cache
+    /// miss.
     pub fn unhealthy_peers(&self, slot: Slot, id: RegionId) -> Option<Arc<UnhealthyPeers>> {
         let chunks = self.chunks.load();
         let (chunk, at) = place(slot);
@@ -247,8 +248,8 @@ impl SharedColumns {
 pub(crate) struct CounterTable(Arc<Vec<Arc<Chunk>>>);
 
 impl CounterTable {
-    /// The counters of all Regions with their queries, in the order of their slots. In a large index, this is much faster than
-    /// key order, in which each Region misses the CPU cache.
+    /// The counters of all Regions with their queries, in the order of their slots. In a large index, this is
+    /// much faster than key order, in which each Region misses the CPU cache.
     pub fn all(&self) -> impl Iterator<Item = (&Counters, Queries)> {
         let all = self.0.iter().flat_map(|chunk| chunk.counters.iter().zip(&chunk.queries));
         all.filter(|(counters, _)| counters.id().0 != 0).map(|(counters, counts)| (counters, counts.load()))

@@ -15,12 +15,13 @@ use crate::config::KeyRange;
 use crate::model::StoreId;
 use crate::rules::{ListNo, ResolvedRules};
 
-/// A position in a key range, from which Regions are read in batches of at most 128. It holds no lock, so the caller
-/// may pause for any time between two batches. `K` is the type of its keys, owned or borrowed.
+/// A position in a key range, from which Regions are read in batches of at most 128. It holds no lock, so the
+/// caller may pause for any time between two batches. `K` is the type of its keys, owned or borrowed.
 ///
-/// A batch shows its keys at one moment, and the next batch continues where it ended, so no key is missed. If Regions
-/// merge across that border in the meantime, the next batch starts with the merged Region, which overlaps Regions that
-/// were already returned. A caller that must not count any key twice uses [`RegionCursor::without_overlaps`].
+/// A batch shows its keys at one moment, and the next batch continues where it ended, so no key is missed. If
+/// Regions merge across that border in the meantime, the next batch starts with the merged Region, which
+/// overlaps Regions that were already returned. A caller that must not count any key twice uses
+/// [`RegionCursor::without_overlaps`].
 #[derive(Debug)]
 pub struct RegionCursor<K = Bytes> {
     start: K,
@@ -31,19 +32,21 @@ pub struct RegionCursor<K = Bytes> {
 }
 
 impl<K: AsRef<[u8]>> RegionCursor<K> {
-    /// Starts at the Region that contains `start`, and stops at `end`. An empty `end` means the end of the key space.
+    /// Starts at the Region that contains `start`, and stops at `end`. An empty `end` means the end of the
+    /// key space.
     pub fn new(start: K, end: K) -> RegionCursor<K> {
         RegionCursor { start, end, floor: None, last: None }
     }
 
-    /// Skips a Region that overlaps an earlier batch, and the first Region if it starts before `floor`. The keys that a
-    /// skipped Region has gained by a merge are then missed.
+    /// Skips a Region that overlaps an earlier batch, and the first Region if it starts before `floor`. The
+    /// keys that a skipped Region has gained by a merge are then missed.
     #[must_use]
     pub fn without_overlaps(self, floor: K) -> RegionCursor<K> {
         RegionCursor { floor: Some(floor), ..self }
     }
 
-    /// The key at which the next batch starts, from which a new cursor can resume. None at the end of the range.
+    /// The key at which the next batch starts, from which a new cursor can resume. None at the end of the
+    /// range.
     pub fn position(&self) -> Option<&[u8]> {
         let Some(last) = &self.last else { return Some(self.start.as_ref()) };
         let (next, end) = (last.end_key(), self.end.as_ref());
@@ -102,7 +105,8 @@ pub struct RegionBatch<'a> {
     no: PageNo,
     pub(super) page: Arc<Page>,
     pub(super) entries: Range<usize>,
-    /// Loaded after the page, so that they contain all of its stores and Regions, and only if a Region is read.
+    /// Loaded after the page, so that they contain all of its stores and Regions, and only if a Region is
+    /// read.
     tables: OnceCell<(Arc<Vec<StoreId>>, CounterTable)>,
 }
 
@@ -156,8 +160,8 @@ impl RegionBatch<'_> {
     }
 }
 
-/// Identifies the ranges, epochs, peers and leaders on a page, but not its counters. The weak reference keeps a new page
-/// from getting the same address, without keeping the data of the old one.
+/// Identifies the ranges, epochs, peers and leaders on a page, but not its counters. The weak reference keeps
+/// a new page from getting the same address, without keeping the data of the old one.
 #[derive(Debug, Default)]
 pub(crate) struct PageVersion(Weak<Page>);
 
@@ -175,7 +179,8 @@ impl RegionBatch<'_> {
         std::ptr::eq(version.0.as_ptr(), Arc::as_ptr(&self.page))
     }
 
-    /// Extends the batch to all Regions of its page. After a merge of pages, earlier batches had some of them, too.
+    /// Extends the batch to all Regions of its page. After a merge of pages, earlier batches had some of
+    /// them, too.
     pub(crate) fn whole_page(self) -> Self {
         RegionBatch { entries: 0..self.page.len(), ..self }
     }

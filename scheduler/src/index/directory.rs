@@ -66,8 +66,8 @@ pub(crate) struct Directory {
     shared: Arc<SharedDirectory>,
     chunks: Vec<Arc<PageChunk>>,
     pages: Vec<Option<Arc<Page>>>,
-    /// Free page numbers. The oldest is reused first, so that a reader with an old fence table rarely finds a reused
-    /// one.
+    /// Free page numbers. The oldest is reused first, so that a reader with an old fence table rarely finds a
+    /// reused one.
     free: std::collections::VecDeque<PageNo>,
 }
 

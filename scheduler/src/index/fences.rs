@@ -1,5 +1,5 @@
-//! The fence table: the start key of each page. A published table never changes. It has two levels, so that a change
-//! copies little.
+//! The fence table: the start key of each page. A published table never changes. It has two levels, so that a
+//! change copies little.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -33,8 +33,8 @@ pub(super) struct FencePart {
     heads: Heads,
 }
 
-/// The first eight bytes after the common prefix of sorted keys, in one array. A search compares these first. The keys
-/// themselves are spread over memory, and a search through them would miss the cache at each step.
+/// The first eight bytes after the common prefix of sorted keys, in one array. A search compares these first.
+/// The keys themselves are spread over memory, and a search through them would miss the cache at each step.
 #[derive(Clone, Debug)]
 struct Heads {
     prefix: Bytes,
@@ -79,7 +79,8 @@ impl Fences {
         }
     }
 
-    /// A copy of the table with `added` after the page that starts at `start`. The next `removed` fences are left out.
+    /// A copy of the table with `added` after the page that starts at `start`. The next `removed` fences are
+    /// left out.
     pub fn replaced(&self, start: &[u8], removed: usize, added: Vec<Fence>) -> Fences {
         let (part, at) = self.place_of(start);
         let mut parts = self.parts.clone();
@@ -161,8 +162,8 @@ impl FencePart {
 }
 
 impl Heads {
-    /// Leaves out the first key. It is the result when no other key is less than or equal to the searched key, so it
-    /// needs no comparison. As the empty key, it would also make the common prefix empty.
+    /// Leaves out the first key. It is the result when no other key is less than or equal to the searched
+    /// key, so it needs no comparison. As the empty key, it would also make the common prefix empty.
     fn of<'a>(keys: impl DoubleEndedIterator<Item = &'a [u8]> + Clone) -> Heads {
         let keys = keys.skip(1);
         // Keys are sorted, so a prefix of the first and the last key is a prefix of all.
@@ -174,8 +175,8 @@ impl Heads {
         Heads { prefix: Bytes::copy_from_slice(prefix), heads }
     }
 
-    /// Index of the last key that is less than or equal to `key`, or of the first key if there is none. `whole` returns
-    /// the full key at an index.
+    /// Index of the last key that is less than or equal to `key`, or of the first key if there is none.
+    /// `whole` returns the full key at an index.
     fn last_at_or_before<'a>(&self, key: &[u8], whole: impl Fn(usize) -> &'a [u8]) -> usize {
         let shared = self.prefix.len().min(key.len());
         match key[..shared].cmp(&self.prefix[..shared]) {

@@ -1,7 +1,7 @@
-//! Remembers which Region used to have the keys that no Region covers now. After a split, one of the two Regions reports
-//! first, and the other may take up to a minute to report to a new PD leader. Until then, lookups return the former
-//! Region, because its store knows the current Regions and sends them to the client. It also keeps a late report of an
-//! even older Region out of the hole.
+//! Remembers which Region used to have the keys that no Region covers now. After a split, one of the two
+//! Regions reports first, and the other may take up to a minute to report to a new PD leader. Until then,
+//! lookups return the former Region, because its store knows the current Regions and sends them to the
+//! client. It also keeps a late report of an even older Region out of the hole.
 
 use std::sync::Arc;
 

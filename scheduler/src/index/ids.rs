@@ -1,5 +1,5 @@
-//! Maps Region IDs to slots. A hash table with open addressing and 32 bits per entry. The ID itself is only in the
-//! columns, so each match is checked there.
+//! Maps Region IDs to slots. A hash table with open addressing and 32 bits per entry. The ID itself is only
+//! in the columns, so each match is checked there.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Acquire, Ordering::Release};
@@ -17,8 +17,8 @@ const FIRST: u32 = 2;
 /// Entries of the smallest table.
 const CAPACITY_MIN: usize = 64;
 
-/// The part that readers use. The writer only adds or marks entries in a table. When it is full, a new table replaces
-/// it.
+/// The part that readers use. The writer only adds or marks entries in a table. When it is full, a new table
+/// replaces it.
 #[derive(Debug)]
 pub(crate) struct SharedIds {
     table: ArcSwap<Vec<AtomicU32>>,

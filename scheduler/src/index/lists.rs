@@ -1,5 +1,5 @@
-//! The Regions of each store and role, in buckets by size. Each bucket is sorted by Region ID, so that a plan does not
-//! depend on the order of past events.
+//! The Regions of each store and role, in buckets by size. Each bucket is sorted by Region ID, so that a plan
+//! does not depend on the order of past events.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ const SAMPLE_SLOTS: usize = 256;
 /// Bits in the result of [`scattered`].
 const SCATTERED_BITS: u32 = 24;
 
-/// A number that is far from those of the turns before. Multiples of the golden ratio spread evenly, by whatever step the turn
-/// advances.
+/// A number that is far from those of the turns before. Multiples of the golden ratio spread evenly, by
+/// whatever step the turn advances.
 pub(crate) fn scattered(turn: usize) -> usize {
     const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
     ((turn as u64).wrapping_mul(GOLDEN) >> (u64::BITS - SCATTERED_BITS)) as usize
@@ -42,7 +42,8 @@ struct Bucket {
     len: usize,
 }
 
-/// Part of a bucket, never empty. IDs are stored as 32-bit offsets, so that a search need not read the columns.
+/// Part of a bucket, never empty. IDs are stored as 32-bit offsets, so that a search need not read the
+/// columns.
 #[derive(Debug)]
 struct Run {
     /// No ID in the run is lower than this.
@@ -211,20 +212,20 @@ impl RoleList {
         self.weight_kib -= weight_kib;
     }
 
-    /// Slots of all buckets that may contain weights up to `weight_kib`, the heaviest bucket first. Within each bucket,
-    /// it starts at index `offset` and continues from the beginning.
+    /// Slots of all buckets that may contain weights up to `weight_kib`, the heaviest bucket first. Within
+    /// each bucket, it starts at index `offset` and continues from the beginning.
     pub fn up_to(&self, weight_kib: u64, offset: usize) -> impl Iterator<Item = Slot> + '_ {
         self.buckets.range(..=bucket_of(weight_kib)).rev().flat_map(move |(_, b)| b.iter_from(offset))
     }
 
-    /// All slots, the lightest bucket first. Within each bucket, it starts at index `offset` and continues from the
-    /// beginning.
+    /// All slots, the lightest bucket first. Within each bucket, it starts at index `offset` and continues
+    /// from the beginning.
     pub fn all(&self, offset: usize) -> impl Iterator<Item = Slot> + '_ {
         self.buckets.values().flat_map(move |b| b.iter_from(offset))
     }
 
-    /// A limited number of slots of all sizes, the lightest first. Each `turn` gives other slots, or another order if the
-    /// whole list fits.
+    /// A limited number of slots of all sizes, the lightest first. Each `turn` gives other slots, or another
+    /// order if the whole list fits.
     pub fn sample(&self, turn: usize) -> impl Iterator<Item = Slot> + '_ {
         self.buckets.values().flat_map(move |bucket| {
             let share = (bucket.len * SAMPLE_SLOTS).div_ceil(self.count as usize);

@@ -38,7 +38,8 @@ pub(crate) struct Loading {
 }
 
 impl Loading {
-    /// All Regions count as reported at `now`. `regions` is the number of Regions for which memory is reserved.
+    /// All Regions count as reported at `now`. `regions` is the number of Regions for which memory is
+    /// reserved.
     pub fn new(now: Time, regions: usize) -> Loading {
         let mut index = Index::new();
         index.ids.reserve(regions);

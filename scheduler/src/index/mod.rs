@@ -1,16 +1,18 @@
-//! The Region index. The planner is the only writer. Many readers use the index without locks: they never block the
-//! planner, and it never blocks them.
+//! The Region index. The planner is the only writer. Many readers use the index without locks: they never
+//! block the planner, and it never blocks them.
 //!
-//! - Pages cover the key space without gaps, and entries cover each page. A range without a Region is a hole with its
-//!   own entry (`page`, `fences`). A published page never changes.
+//! - Pages cover the key space without gaps, and entries cover each page. A range without a Region is a hole
+//!   with its own entry (`page`, `fences`). A published page never changes.
 //! - The counters of a Region are atomics in one cache line (`columns`). `ids` finds their slot by Region ID.
-//! - Each store has lists of its Regions by role and size (`lists`). They can be derived from the counters, and
-//!   `Index::check` compares both.
-//! - Pages are private to the index. Readers get Regions from lookups (`reader`) and from a cursor (`cursor`).
-//! - Searches and counts use `summaries`, which readers keep. The writer stamps each page whose summary it outdates.
-//! - Order of publishing: a Region that leaves is removed before anything is added. When a page is split, the right
-//!   part is published before the left one. The fence table comes last. A reader that finds a page in change continues
-//!   to the right or starts again.
+//! - Each store has lists of its Regions by role and size (`lists`). They can be derived from the counters,
+//!   and `Index::check` compares both.
+//! - Pages are private to the index. Readers get Regions from lookups (`reader`) and from a cursor
+//!   (`cursor`).
+//! - Searches and counts use `summaries`, which readers keep. The writer stamps each page whose summary it
+//!   outdates.
+//! - Order of publishing: a Region that leaves is removed before anything is added. When a page is split, the
+//!   right part is published before the left one. The fence table comes last. A reader that finds a page in
+//!   change continues to the right or starts again.
 
 mod changes;
 mod columns;
@@ -76,8 +78,8 @@ use crate::refusal::Refusal;
 use crate::rules::{ListNo, ResolvedRules};
 use crate::store_map::StoreMap;
 
-/// Minimum weight of a Region in KiB, because the Raft group of an empty Region has a cost too. tikv/pd counts the
-/// same.
+/// Minimum weight of a Region in KiB, because the Raft group of an empty Region has a cost too. tikv/pd
+/// counts the same.
 const WEIGHT_KIB_MIN: u64 = 1024;
 /// Maximum number of stores in the index.
 const STORES_MAX: usize = u16::MAX as usize;
@@ -171,8 +173,8 @@ impl Index {
         self.total_weight_kib
     }
 
-    /// The number of the store in the index. A new store gets the next number. The error is `Refusal::Full` when no
-    /// number is left.
+    /// The number of the store in the index. A new store gets the next number. The error is `Refusal::Full`
+    /// when no number is left.
     pub fn store_slot(&mut self, store: StoreId) -> Result<StoreSlot, Refusal> {
         if let Some(slot) = self.store_slots.get(store) {
             return Ok(*slot);
@@ -196,14 +198,16 @@ impl Index {
         self.store_slots.get(store).copied()
     }
 
-    /// Adds stores that were removed for good. Reports are not stale compared with Regions that had most voters there.
+    /// Adds stores that were removed for good. Reports are not stale compared with Regions that had most
+    /// voters there.
     pub fn note_removed_stores(&mut self, stores: impl IntoIterator<Item = StoreId>) {
         let known = self.shared.removed_stores.load_full();
         let mut all = BTreeSet::clone(&known);
         all.extend(stores);
         if all.len() > known.len() {
             self.shared.removed_stores.store(Arc::new(all));
-            // The unknown Region in a hole may have been on these stores, and a recovery may bring back an older one.
+            // The unknown Region in a hole may have been on these stores, and a recovery may bring back an
+            // older one.
             self.shared.former.clear();
         }
     }
@@ -288,7 +292,8 @@ impl Index {
         KeyRange { start_key: page.start_key(at), end_key: page.end_key_of(at) }
     }
 
-    /// The numbers of the Region's stores, if all its peers are voters outside a joint change, and none is a witness.
+    /// The numbers of the Region's stores, if all its peers are voters outside a joint change, and none is a
+    /// witness.
     pub fn plain_voters(&self, slot: Slot) -> Option<&[StoreSlot]> {
         let (page, at) = self.page_of(slot);
         page.plain_voters(at).filter(|_| !page.has_witness(at))
@@ -325,8 +330,8 @@ impl Index {
         self.directory.page(self.fences.page_of(key))
     }
 
-    /// Slots of the Regions of one page in key order, from `key` on. Also returns the key at which to continue, or none
-    /// at the end.
+    /// Slots of the Regions of one page in key order, from `key` on. Also returns the key at which to
+    /// continue, or none at the end.
     pub fn page_from(&self, key: &[u8]) -> (Vec<Slot>, Option<bytes::Bytes>) {
         let page = self.page_at(key);
         let from = page.find(key).unwrap_or(0);
@@ -335,8 +340,8 @@ impl Index {
         (slots, (!end.is_empty()).then(|| bytes::Bytes::copy_from_slice(end)))
     }
 
-    /// Like [`Index::page_from`], but for the Regions whose start key lies in a group of adjacent keys, such as a table.
-    /// Also returns the size of the page, as a measure of the work. The key is empty at the end.
+    /// Like [`Index::page_from`], but for the Regions whose start key lies in a group of adjacent keys, such
+    /// as a table. Also returns the size of the page, as a measure of the work. The key is empty at the end.
     pub fn grouped_page_from<G: Copy + PartialEq>(
         &self,
         key: &[u8],
@@ -424,8 +429,8 @@ impl Index {
         }
     }
 
-    /// Applies a whole heartbeat, unless it is stale. The error is `StaleEpoch`, `StaleTerm` or `Full`, and then no
-    /// Region has changed.
+    /// Applies a whole heartbeat, unless it is stale. The error is `StaleEpoch`, `StaleTerm` or `Full`, and
+    /// then no Region has changed.
     pub fn put(&mut self, report: &RegionReport, hash: u64, now: Time) -> Result<Put, Refusal> {
         let place = self.place_unless_stale(report)?;
         self.put_at(place, report, hash, now)
@@ -481,7 +486,8 @@ impl Index {
             self.shared.former.clear();
         }
         self.shared.len.store(self.ids.len(), Relaxed);
-        // Note the change after readers can see it. Otherwise a reader could look too early and miss it for good.
+        // Note the change after readers can see it. Otherwise a reader could look too early and miss it for
+        // good.
         self.shared.changes.note(report.meta.id);
         Ok(Put { slot, range_changed: true })
     }
@@ -649,8 +655,8 @@ fn roles_on<'a>(
     page.stores(at).iter().copied().zip(roles)
 }
 
-/// Number of keys after this report. A leader that has not counted yet reports neither size nor keys. The known value
-/// stays then.
+/// Number of keys after this report. A leader that has not counted yet reports neither size nor keys. The
+/// known value stays then.
 fn keys_after(counters: &Counters, report: &RegionReport) -> u64 {
     let is_counted = report.size_bytes > 0 || report.keys > 0;
     if is_counted { report.keys } else { counters.keys() }

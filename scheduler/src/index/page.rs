@@ -1,6 +1,6 @@
-//! A page has up to 128 adjacent entries of the key space, and never changes once it is published. An entry is a Region
-//! or a hole. Each entry ends where the next one starts, so the entries always cover the range of the page without
-//! gaps.
+//! A page has up to 128 adjacent entries of the key space, and never changes once it is published. An entry
+//! is a Region or a hole. Each entry ends where the next one starts, so the entries always cover the range of
+//! the page without gaps.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -41,8 +41,8 @@ impl Entry {
     }
 }
 
-/// The start keys without their common prefix, and the end key of the page. The versions of a page share the prefix and
-/// the end key.
+/// The start keys without their common prefix, and the end key of the page. The versions of a page share the
+/// prefix and the end key.
 #[derive(Debug)]
 pub(super) struct Keys {
     pub prefix: Arc<[u8]>,
@@ -59,8 +59,8 @@ pub(super) struct Page {
     /// The store of each peer, as a number. The index has the IDs once for all pages.
     pub(super) stores: Box<[StoreSlot]>,
     pub(super) roles: Box<[u8]>,
-    /// The page to the right at the time when this page was created. A reader finds entries there that were split off
-    /// this page.
+    /// The page to the right at the time when this page was created. A reader finds entries there that were
+    /// split off this page.
     pub next: Option<PageNo>,
     /// The page into which this one was merged. A reader continues there.
     pub forward: Option<PageNo>,
@@ -99,8 +99,8 @@ impl Page {
         !self.keys.end.is_empty() && key >= self.keys.end.as_ref()
     }
 
-    /// Index of the entry that contains `key`. None when the key comes before the page, or the page is empty. For a key
-    /// after the page, it returns the last entry, so the caller must check `ends_before`.
+    /// Index of the entry that contains `key`. None when the key comes before the page, or the page is empty.
+    /// For a key after the page, it returns the last entry, so the caller must check `ends_before`.
     pub fn find(&self, key: &[u8]) -> Option<usize> {
         let prefix = self.keys.prefix.as_ref();
         // The prefix is compared once, not with each entry.
@@ -288,8 +288,8 @@ impl Page {
         }
     }
 
-    /// A copy of the page with new peers, epoch and leader for one Region, whose range stays the same. `stores` are the
-    /// numbers of the peers' stores.
+    /// A copy of the page with new peers, epoch and leader for one Region, whose range stays the same.
+    /// `stores` are the numbers of the peers' stores.
     pub fn with_region(&self, at: usize, meta: &RegionMeta, stores: &[StoreSlot], leader: PeerId) -> Page {
         let old = self.entries[at];
         if meta.peers.len() == old.peers_len as usize {
@@ -325,9 +325,9 @@ impl Page {
         self.entries[at].leader = leader_place(peers, leader);
     }
 
-    /// A copy of the page with the drafted entries in place of `range`. Both must cover the same keys. None when a
-    /// start key does not have the common prefix of the page. Most data is copied in large blocks, which keeps the cost
-    /// of a new Region low.
+    /// A copy of the page with the drafted entries in place of `range`. Both must cover the same keys. None
+    /// when a start key does not have the common prefix of the page. Most data is copied in large blocks,
+    /// which keeps the cost of a new Region low.
     pub fn spliced(&self, range: std::ops::Range<usize>, draft: &Draft) -> Option<Page> {
         let keys = &self.keys;
         let prefix_len = keys.prefix.len();

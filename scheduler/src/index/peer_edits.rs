@@ -1,4 +1,5 @@
-//! Changes the peers of many Regions in key order, with one copy of each page. A forecast moves replicas in this way.
+//! Changes the peers of many Regions in key order, with one copy of each page. A forecast moves replicas in
+//! this way.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,13 +11,14 @@ use super::placement::{self, ListRole, Replicas, StoreSlot};
 use super::{Index, Slot};
 use crate::model::{Peer, PeerId};
 
-/// The page with changes that are not published yet. Until then, [`Index::view`] shows the old peers of these Regions.
+/// The page with changes that are not published yet. Until then, [`Index::view`] shows the old peers of these
+/// Regions.
 #[derive(Debug, Default)]
 pub(crate) struct PeerEdits(Option<(PageNo, Page)>);
 
 impl Index {
-    /// Replaces the peers of a Region by as many others, on stores that the index knows. The lists of the stores change at
-    /// once. The Region must have no pending peers, and no other change in `edits`.
+    /// Replaces the peers of a Region by as many others, on stores that the index knows. The lists of the
+    /// stores change at once. The Region must have no pending peers, and no other change in `edits`.
     pub fn replace_peers(&mut self, edits: &mut PeerEdits, slot: Slot, peers: &[Peer], leader: PeerId) {
         let before = self.replicas(slot);
         let stores: SmallVec<[StoreSlot; 4]> = peers.iter().filter_map(|p| self.slot_of(p.store)).collect();

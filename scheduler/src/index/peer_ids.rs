@@ -1,5 +1,5 @@
-//! The peer IDs of a page, as 32-bit differences from the lowest ID. IDs are allocated in sequence, so the differences
-//! almost always fit. Otherwise, the full IDs are stored.
+//! The peer IDs of a page, as 32-bit differences from the lowest ID. IDs are allocated in sequence, so the
+//! differences almost always fit. Otherwise, the full IDs are stored.
 
 use std::ops::Range;
 

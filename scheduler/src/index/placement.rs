@@ -1,5 +1,5 @@
-//! Stores and roles of a Region's replicas, packed into the counters of the Region. When the size changes, the planner can
-//! update the lists of these stores without reading the page.
+//! Stores and roles of a Region's replicas, packed into the counters of the Region. When the size changes,
+//! the planner can update the lists of these stores without reading the page.
 
 use smallvec::SmallVec;
 
@@ -55,7 +55,8 @@ impl ListRole {
 const NARROW_MAX: usize = 3;
 const WIDE: u64 = 1 << 63;
 
-/// Up to four replicas need no heap memory. Each heartbeat that changes a Region builds several of these lists.
+/// Up to four replicas need no heap memory. Each heartbeat that changes a Region builds several of these
+/// lists.
 pub(crate) type Replicas = SmallVec<[(StoreSlot, ListRole); 4]>;
 
 /// Packs up to three replicas. For more, the result only says that the replicas are in the page.

@@ -1,7 +1,7 @@
 //! Prefetches the memory for a batch of lookups into the CPU cache.
 //!
-//! A lookup in a large index follows about ten pointers and stalls on each. Here each step runs for all keys before the
-//! next one begins, so that the cache misses overlap.
+//! A lookup in a large index follows about ten pointers and stalls on each. Here each step runs for all keys
+//! before the next one begins, so that the cache misses overlap.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use super::page::Page;
 use super::reader::RegionReader;
 
 const CACHE_LINE_BYTES: usize = 64;
-/// Maximum number of cache lines that are loaded of one array. Long keys would otherwise cost more than their search.
+/// Maximum number of cache lines that are loaded of one array. Long keys would otherwise cost more than their
+/// search.
 const LINES_MAX: usize = 16;
 
 type PerKey<T> = SmallVec<[T; RegionReader::PRELOADED_KEYS]>;

@@ -15,8 +15,9 @@ use super::ids::SharedIds;
 use super::page::{Page, PageNo};
 use crate::model::{RegionId, RegionView, StoreId};
 
-/// How often a lookup may start again because the writer changed the page under it. Each new start means that the
-/// writer has moved on, so this many in a row do not happen. The limit only guarantees that the loop ends.
+/// How often a lookup may start again because the writer changed the page under it. Each new start means that
+/// the writer has moved on, so this many in a row do not happen. The limit only guarantees that the loop
+/// ends.
 const STARTS_MAX: usize = 1_000;
 /// Pages that a lookup follows to the right or through merges before it starts again.
 const HOPS_MAX: usize = 64;
@@ -39,8 +40,8 @@ pub(crate) struct Shared {
 
 /// Looks up Regions while the planner changes them. Neither blocks the other. Cheap to clone.
 ///
-/// Range, epoch, peers and leader of a Region are always consistent with each other. Its counters may be slightly
-/// newer.
+/// Range, epoch, peers and leader of a Region are always consistent with each other. Its counters may be
+/// slightly newer.
 #[derive(Clone, Debug)]
 pub struct RegionReader {
     pub(super) shared: Arc<Shared>,
@@ -51,7 +52,8 @@ impl RegionReader {
         RegionReader { shared }
     }
 
-    /// The Region whose range contains `key`. In a hole, the Region that contained the key before, if that is known.
+    /// The Region whose range contains `key`. In a hole, the Region that contained the key before, if that is
+    /// known.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<RegionView> {
         let (page, at) = self.place(key)?;
@@ -71,23 +73,24 @@ impl RegionReader {
         self.view(&page, at)
     }
 
-    /// True when the Region is one of the hottest of a store. Only the reader of a running planner knows this.
+    /// True when the Region is one of the hottest of a store. Only the reader of a running planner knows
+    /// this.
     #[must_use]
     pub fn is_hot(&self, id: RegionId) -> bool {
         let is_hot = |slot| self.shared.columns.with_counters(slot, |counters, _| counters.has(flag::HOT));
         self.slot_of(id).and_then(is_hot).unwrap_or(false)
     }
 
-    /// Regions in key order, from the one that contains `start_key` up to `end_key`, at most `limit`. An empty
-    /// `end_key` means the end of the key space. Holes are left out. The result may be slightly stale, but its Regions
-    /// never overlap.
+    /// Regions in key order, from the one that contains `start_key` up to `end_key`, at most `limit`. An
+    /// empty `end_key` means the end of the key space. Holes are left out. The result may be slightly stale,
+    /// but its Regions never overlap.
     #[must_use]
     pub fn scan(&self, start_key: &[u8], end_key: &[u8], limit: usize) -> Vec<RegionView> {
         self.scan_refs(start_key, end_key, limit).iter().map(|region| region.view()).collect()
     }
 
-    /// The stores that were removed for good, as far as the index has learned it. If most voters of a Region were there,
-    /// unsafe recovery can replace the Region by an older state.
+    /// The stores that were removed for good, as far as the index has learned it. If most voters of a Region
+    /// were there, unsafe recovery can replace the Region by an older state.
     #[must_use]
     pub fn removed_stores(&self) -> Arc<BTreeSet<StoreId>> {
         self.shared.removed_stores.load_full()
@@ -218,7 +221,8 @@ impl RegionReader {
                 continue;
             }
             let at = page.find(key)?;
-            // Only the last entry can end before the key. For all others, the end of the page need not be read.
+            // Only the last entry can end before the key. For all others, the end of the page need not be
+            // read.
             if at + 1 == page.len() && page.ends_before(key) {
                 no = page.next?;
             } else {
@@ -228,7 +232,8 @@ impl RegionReader {
         None
     }
 
-    /// The page that ends where the page with start key `start` begins. It also finds that page during a split.
+    /// The page that ends where the page with start key `start` begins. It also finds that page during a
+    /// split.
     fn page_ending_at(&self, start: &[u8]) -> Option<Arc<Page>> {
         let fences = self.shared.fences.load();
         let starts = [fences.page_before(start), Some(fences.page_of(start))];
@@ -248,8 +253,8 @@ impl RegionReader {
         })
     }
 
-    /// The Region at this entry. None for a hole. If another Region reuses the slot, this Region was just removed: the
-    /// result then has no counters, and the rest is its last state.
+    /// The Region at this entry. None for a hole. If another Region reuses the slot, this Region was just
+    /// removed: the result then has no counters, and the rest is its last state.
     pub(super) fn view(&self, page: &Page, at: usize) -> Option<RegionView> {
         let entry = page.entries()[at];
         if entry.is_hole() {

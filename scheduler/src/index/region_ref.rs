@@ -1,4 +1,5 @@
-//! Reads Regions in place, so that a pass over a million of them costs little memory and none of the planner's time.
+//! Reads Regions in place, so that a pass over a million of them costs little memory and none of the
+//! planner's time.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -48,7 +49,8 @@ impl<'a> RegionRef<'a> {
         self.page.end_key_of(self.at)
     }
 
-    /// Replaces the content of `key` by the first key of the range. A caller that reads many Regions reuses the memory.
+    /// Replaces the content of `key` by the first key of the range. A caller that reads many Regions reuses
+    /// the memory.
     pub fn copy_start_key(&self, key: &mut Vec<u8>) {
         self.page.copy_start_key(self.at, key);
     }
@@ -137,7 +139,8 @@ impl<'a> RegionRef<'a> {
         fit.map_or_else(ProblemKinds::default, |fit| fit.kinds())
     }
 
-    /// True when the replicas and the leader are where the placement rules want them, whether they are healthy or not.
+    /// True when the replicas and the leader are where the placement rules want them, whether they are
+    /// healthy or not.
     #[must_use]
     pub fn follows_rules(&self, placement: &Placement) -> bool {
         placement.is_followed_by(self)
@@ -150,8 +153,8 @@ impl<'a> RegionRef<'a> {
         self.reader.view(self.page, self.at).unwrap_or_default()
     }
 
-    /// Replaces the content of `view` by that of [`RegionRef::view`], except for the keys. A caller that reads many Regions
-    /// reuses the memory.
+    /// Replaces the content of `view` by that of [`RegionRef::view`], except for the keys. A caller that
+    /// reads many Regions reuses the memory.
     pub fn copy_without_keys(&self, view: &mut RegionView) {
         let mut meta = std::mem::take(&mut view.meta);
         (meta.id, meta.epoch) = (self.id(), self.epoch());
@@ -205,7 +208,8 @@ impl<'a> RegionRef<'a> {
         self.read_slot(|counters| counters.was_heard_before(time)) == Some(true)
     }
 
-    /// Reads the counters. Returns the default if the Region was just removed, because another one may reuse its slot.
+    /// Reads the counters. Returns the default if the Region was just removed, because another one may reuse
+    /// its slot.
     pub(crate) fn counters<T: Default>(&self, read: impl FnOnce(&Counters) -> T) -> T {
         let found = self.read_slot(|counters| {
             let value = read(counters);
@@ -267,8 +271,8 @@ impl ScannedRegions<'_> {
 }
 
 impl RegionReader {
-    /// Like [`RegionReader::scan`], but the Regions are read in place. Unlike a cursor, it keeps all of them, so it can
-    /// replace those that a later, merged Region overlaps.
+    /// Like [`RegionReader::scan`], but the Regions are read in place. Unlike a cursor, it keeps all of them,
+    /// so it can replace those that a later, merged Region overlaps.
     #[must_use]
     pub fn scan_refs(&self, start_key: &[u8], end_key: &[u8], limit: usize) -> ScannedRegions<'_> {
         let (mut runs, mut len) = (Vec::<(Arc<Page>, Range<usize>)>::new(), 0);
@@ -295,8 +299,8 @@ impl RegionReader {
         ScannedRegions { reader: self, runs, len, store_ids: self.store_ids(), table: self.counter_table() }
     }
 
-    /// Reads the Region whose range contains `key`. In a hole, it reads the Region that contained the key before, if
-    /// that is known.
+    /// Reads the Region whose range contains `key`. In a hole, it reads the Region that contained the key
+    /// before, if that is known.
     pub fn region_ref<T>(&self, key: &[u8], visit: impl FnOnce(&RegionRef<'_>) -> T) -> Option<T> {
         self.visit_at(&self.place(key)?, visit)
     }
@@ -311,8 +315,8 @@ impl RegionReader {
         self.visit_at(&self.place_of_id(id)?, visit)
     }
 
-    /// Reads the Regions with these IDs, in this order. Unknown Regions are left out. This is fastest with sorted IDs:
-    /// neighbours often have consecutive IDs, and their page is then loaded only once.
+    /// Reads the Regions with these IDs, in this order. Unknown Regions are left out. This is fastest with
+    /// sorted IDs: neighbours often have consecutive IDs, and their page is then loaded only once.
     pub fn region_refs_by_id(&self, ids: &[RegionId], mut visit: impl FnMut(&RegionRef<'_>)) {
         // No Region has the ID 0. On a page, it stands for a hole.
         let mut ids = ids.iter().copied().filter(|id| id.0 != 0).peekable();

@@ -1,5 +1,5 @@
-//! Counters in 32 bits, so that the data of a Region fits into one cache line. Values below 2^30 are exact. Larger ones
-//! are rounded down by less than one part in eight million, about 100 bytes per GB.
+//! Counters in 32 bits, so that the data of a Region fits into one cache line. Values below 2^30 are exact.
+//! Larger ones are rounded down by less than one part in eight million, about 100 bytes per GB.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 

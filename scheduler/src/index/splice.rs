@@ -55,15 +55,16 @@ pub(super) struct Window {
     behind: usize,
 }
 
-/// Unsafe recovery creates Regions with epoch 1/1. So does a bootstrap, but its Region covers the whole key space.
+/// Unsafe recovery creates Regions with epoch 1/1. So does a bootstrap, but its Region covers the whole key
+/// space.
 pub(super) fn is_recreated(meta: &RegionMeta) -> bool {
     let is_whole_space = meta.start_key.is_empty() && meta.end_key.is_empty();
     meta.epoch.version == 1 && meta.epoch.conf_ver == 1 && !is_whole_space
 }
 
 impl Index {
-    /// Decides whether a report is stale. If not, returns where the Region belongs. The error is `StaleEpoch` or
-    /// `StaleTerm`.
+    /// Decides whether a report is stale. If not, returns where the Region belongs. The error is `StaleEpoch`
+    /// or `StaleTerm`.
     pub(super) fn place_unless_stale(&self, report: &RegionReport) -> Result<RangePlace, Refusal> {
         let meta = &report.meta;
         let place = self.place_of(report);
@@ -94,16 +95,15 @@ impl Index {
             }
         }
         let newer = overlapped.iter().find(|other| {
-            other.id != meta.id
-                && meta.epoch.version < other.epoch.version
-                && !self.may_be_wrong(other.slot)
+            other.id != meta.id && meta.epoch.version < other.epoch.version && !self.may_be_wrong(other.slot)
         });
         if let Some(other) = newer {
             return Err(stale(other.id, other.epoch));
         }
         if matches!(place, RangePlace::Other { .. }) {
             let mut former = self.shared.former.newer_than(meta).into_iter();
-            if let Some(Held { page, at }) = former.find(|held| !self.entry_may_be_wrong(&held.page, held.at)) {
+            if let Some(Held { page, at }) = former.find(|held| !self.entry_may_be_wrong(&held.page, held.at))
+            {
                 return Err(stale(page.entries()[at].id, page.entries()[at].epoch));
             }
         }
@@ -125,8 +125,8 @@ impl Index {
         RangePlace::Other { known, claim: Claim { window, overlapped } }
     }
 
-    /// Lets any report replace this Region as it is known now. No limit can tell a wrong epoch or term from a true one, so
-    /// a person has to say so.
+    /// Lets any report replace this Region as it is known now. No limit can tell a wrong epoch or term from a
+    /// true one, so a person has to say so.
     pub fn doubt(&mut self, region: RegionId) {
         // The Region may also block the hole that it has left.
         self.shared.former.clear();
@@ -147,16 +147,17 @@ impl Index {
         self.doubted.contains(&(entry.id, entry.epoch)) || self.has_lost_majority(page, at)
     }
 
-    /// Whether most voters of a known Region are on stores that were removed for good. Then only unsafe recovery can
-    /// have changed the Region, and its newest replica that was left may be older than what PD knows.
+    /// Whether most voters of a known Region are on stores that were removed for good. Then only unsafe
+    /// recovery can have changed the Region, and its newest replica that was left may be older than what PD
+    /// knows.
     fn has_lost_majority(&self, page: &Page, at: usize) -> bool {
         let removed = self.shared.removed_stores.load();
         !removed.is_empty()
             && !page.meta(at, &self.store_ids).has_majority(|peer| !removed.contains(&peer.store))
     }
 
-    /// The known Regions that this report cuts: those that reach beyond its new range. The rest of their range will
-    /// have no Region. This includes the earlier state of the reported Region itself.
+    /// The known Regions that this report cuts: those that reach beyond its new range. The rest of their
+    /// range will have no Region. This includes the earlier state of the reported Region itself.
     pub(super) fn cut_by(&self, known: Option<Slot>, report: &RegionReport, claim: &Claim) -> Vec<Held> {
         let RegionMeta { start_key, end_key, .. } = &report.meta;
         let others = claim.overlapped.iter().map(|o| o.slot).filter(|slot| Some(*slot) != known);
@@ -172,9 +173,9 @@ impl Index {
         held.filter(reaches_beyond).collect()
     }
 
-    /// Removes the Regions that the reported one overlaps. If the Region's old range does not touch its new one, the
-    /// old range becomes a hole. The caller has already removed the Region from the lists. Returns the window after
-    /// these changes.
+    /// Removes the Regions that the reported one overlaps. If the Region's old range does not touch its new
+    /// one, the old range becomes a hole. The caller has already removed the Region from the lists. Returns
+    /// the window after these changes.
     pub(super) fn make_room(&mut self, known: Option<Slot>, report: &RegionReport, claim: Claim) -> Window {
         let mut window = claim.window;
         if let Some(slot) = known
@@ -245,7 +246,8 @@ impl Index {
         }
     }
 
-    /// Replaces `start..end` by the entries that `fill` adds. What remains of the entries at both ends becomes a hole.
+    /// Replaces `start..end` by the entries that `fill` adds. What remains of the entries at both ends
+    /// becomes a hole.
     fn replace_range(&mut self, window: Window, start: &[u8], end: &[u8], fill: impl FnOnce(&mut Draft)) {
         let Window { first: first_no, at, last: last_no, behind } = window;
         let first = Arc::clone(self.directory.page(first_no));
@@ -269,8 +271,8 @@ impl Index {
         self.scratch = draft;
     }
 
-    /// Handles the common case: the page keeps its range and stays within the size limits. Returns false in all other
-    /// cases.
+    /// Handles the common case: the page keeps its range and stays within the size limits. Returns false in
+    /// all other cases.
     fn splice_page(&mut self, no: PageNo, page: &Page, range: Range<usize>, draft: &Draft) -> bool {
         let entries = page.entries();
         let len = page.len() - range.len() + draft.len();
@@ -290,7 +292,8 @@ impl Index {
         true
     }
 
-    /// Builds new pages from the entries before the window, the entries in `middle`, and the entries after the window.
+    /// Builds new pages from the entries before the window, the entries in `middle`, and the entries after
+    /// the window.
     fn rebuild(
         &mut self,
         (first_no, first, at): (PageNo, &Page, usize),

@@ -1,9 +1,10 @@
-//! Summaries of the index on two levels: one for the key range of each page, and one for each part of the fence table,
-//! which has up to 256 pages. Searches skip the ranges that they rule out, and counts add them up.
+//! Summaries of the index on two levels: one for the key range of each page, and one for each part of the
+//! fence table, which has up to 256 pages. Searches skip the ranges that they rule out, and counts add them
+//! up.
 //!
-//! Summaries are kept beside the planner, which only stamps the pages that it changes. A query drops the summaries of
-//! those pages and computes the missing ones that it needs. Its cost therefore follows its result and the changes since
-//! the last query, and heartbeats pay almost nothing.
+//! Summaries are kept beside the planner, which only stamps the pages that it changes. A query drops the
+//! summaries of those pages and computes the missing ones that it needs. Its cost therefore follows its
+//! result and the changes since the last query, and heartbeats pay almost nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use super::summary::{RangeFilter, Summary};
 use crate::config::KeyRange;
 use crate::rules::ResolvedRules;
 
-/// Finds and counts Regions without reading all of them. Each call computes the summaries of at most one part, so that it
-/// is short, and returns the key at which to continue.
+/// Finds and counts Regions without reading all of them. Each call computes the summaries of at most one
+/// part, so that it is short, and returns the key at which to continue.
 #[derive(Debug)]
 pub struct RegionSummaries {
     reader: RegionReader,
@@ -31,7 +32,8 @@ pub struct RegionSummaries {
     parts: Vec<Option<Summary>>,
 }
 
-/// The summary of the range that the fence table gave a page. The page itself may have been split or merged since.
+/// The summary of the range that the fence table gave a page. The page itself may have been split or merged
+/// since.
 #[derive(Debug)]
 struct PageSummary {
     start: Bytes,
@@ -48,7 +50,8 @@ impl RegionSummaries {
         RegionSummaries { reader, stamp: 0, fences, rules: Arc::default(), pages: Vec::new(), parts }
     }
 
-    /// The next key ranges from `from` on that pass the filter, in key order, and the key at which to continue.
+    /// The next key ranges from `from` on that pass the filter, in key order, and the key at which to
+    /// continue.
     pub fn matching_ranges(&mut self, filter: &RangeFilter, from: &Bytes) -> (Vec<KeyRange>, Option<Bytes>) {
         self.follow_index();
         if let Some(rules) = filter.rules() {
@@ -78,8 +81,8 @@ impl RegionSummaries {
         (ranges, None)
     }
 
-    /// Counts the next Regions that start from `from` on and before `end`, and returns the key at which to continue. An
-    /// empty `end` means the end of the key space.
+    /// Counts the next Regions that start from `from` on and before `end`, and returns the key at which to
+    /// continue. An empty `end` means the end of the key space.
     pub fn count(&mut self, from: &[u8], end: &[u8]) -> (u64, Option<Bytes>) {
         self.follow_index();
         let fences = Arc::clone(&self.fences);

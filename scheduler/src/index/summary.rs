@@ -24,7 +24,8 @@ mod occurs {
     pub const TOO_MANY_PEERS: u8 = 16;
 }
 
-/// Rounds down by less than an eighth. Summaries keep counters in this form, so that most heartbeats do not outdate them.
+/// Rounds down by less than an eighth. Summaries keep counters in this form, so that most heartbeats do not
+/// outdate them.
 fn coarse(value: u64) -> u64 {
     let dropped = (u64::BITS - value.leading_zeros()).saturating_sub(COARSE_BITS);
     value >> dropped << dropped
@@ -113,8 +114,8 @@ impl Summary {
 #[derive(Clone, Debug)]
 pub struct ReplicaRules(pub(crate) Arc<ResolvedRules>);
 
-/// What a search looks for. A filter passes every key range that contains it, and some that do not, so the caller still
-/// checks each Region.
+/// What a search looks for. A filter passes every key range that contains it, and some that do not, so the
+/// caller still checks each Region.
 #[derive(Clone, Debug)]
 pub struct RangeFilter(Wanted);
 

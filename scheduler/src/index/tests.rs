@@ -78,7 +78,8 @@ pub(crate) fn put(index: &mut Index, report: &RegionReport, now: Time) -> Result
     Ok(())
 }
 
-/// A heartbeat of Region `id` with the range `start..end` and voters on `stores`. The first voter is the leader.
+/// A heartbeat of Region `id` with the range `start..end` and voters on `stores`. The first voter is the
+/// leader.
 pub(crate) fn report(id: u64, start: &str, end: &str, epoch: (u64, u64), stores: &[u64]) -> RegionReport {
     let peers: Vec<Peer> = stores.iter().map(|s| Peer::voter(PeerId(id * 100 + s), StoreId(*s))).collect();
     RegionReport {
@@ -398,7 +399,8 @@ fn readers_see_no_overlap_while_regions_split_and_merge() {
             .collect();
         let mut version = 2000;
         for round in 0..40u64 {
-            // Region 513 takes over its right neighbours up to a changing end key, and then returns their ranges.
+            // Region 513 takes over its right neighbours up to a changing end key, and then returns their
+            // ranges.
             let end = 513 + 1 + round * 11 % 400;
             version += 1;
             put(&mut index, &report(513, &key(512), &key(end), (1, version), &[1, 2, 3]), Time(round))

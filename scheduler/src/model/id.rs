@@ -41,8 +41,9 @@ id! {
     OperatorId
 }
 
-/// Milliseconds of a monotonic clock. The caller reads the clock, the planner never does. Only differences have a
-/// meaning, so the type has no text format. If a value is lower than an earlier one, no time has passed.
+/// Milliseconds of a monotonic clock. The caller reads the clock, the planner never does. Only differences
+/// have a meaning, so the type has no text format. If a value is lower than an earlier one, no time has
+/// passed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(pub u64);
 

@@ -1,4 +1,5 @@
-//! Store limits and store weights. They are stored as integers, so that all processes compute exactly the same values.
+//! Store limits and store weights. They are stored as integers, so that all processes compute exactly the
+//! same values.
 
 use std::fmt;
 
@@ -16,12 +17,13 @@ pub struct Rate(pub u64);
 impl Rate {
     pub const UNLIMITED: Rate = Rate(0);
 
-    /// Converts replicas per minute. Values that are not finite, not positive, or at least 100,000,000 mean no limit.
+    /// Converts replicas per minute. Values that are not finite, not positive, or at least 100,000,000 mean
+    /// no limit.
     #[must_use]
     pub fn per_minute(steps: f64) -> Rate {
         if steps.is_finite() && steps > 0.0 && steps < UNLIMITED_PER_MINUTE {
-            // The product is below 1e11, where whole thousandths are exact. A very low rate becomes one thousandth,
-            // because 0 would mean no limit.
+            // The product is below 1e11, where whole thousandths are exact. A very low rate becomes one
+            // thousandth, because 0 would mean no limit.
             Rate(((steps * MILLI).round() as u64).max(1))
         } else {
             Rate::UNLIMITED
@@ -111,13 +113,14 @@ impl Default for StoreLimit {
     }
 }
 
-/// A store's share relative to other stores, in thousandths. 1000 is the normal share. With 0 the store gets nothing.
+/// A store's share relative to other stores, in thousandths. 1000 is the normal share. With 0 the store gets
+/// nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Weight(pub u64);
 
 impl Weight {
-    /// Converts a weight as users write it: 1 is the normal share. Negative values and NaN become 0. The maximum is
-    /// 1,000,000.
+    /// Converts a weight as users write it: 1 is the normal share. Negative values and NaN become 0. The
+    /// maximum is 1,000,000.
     #[must_use]
     pub fn from_f64(weight: f64) -> Weight {
         // `clamp` keeps NaN, and the conversion to an integer turns it into 0.

@@ -29,8 +29,8 @@ impl PeerRole {
     }
 }
 
-/// True when most voters count. Each item is the role of a peer, and whether the peer counts. In a joint membership, both
-/// halves need a majority.
+/// True when most voters count. Each item is the role of a peer, and whether the peer counts. In a joint
+/// membership, both halves need a majority.
 pub(crate) fn has_majority(peers: impl Iterator<Item = (PeerRole, bool)>) -> bool {
     // For each half: the voters that count, minus those that do not.
     let (mut new, mut old) = (0_isize, 0_isize);
@@ -110,14 +110,15 @@ impl RegionMeta {
         self.start_key.as_ref() <= key && (self.end_key.is_empty() || key < self.end_key.as_ref())
     }
 
-    /// True when a split at `key` leaves two ranges that are not empty: `key` is in the range and is not its start.
+    /// True when a split at `key` leaves two ranges that are not empty: `key` is in the range and is not its
+    /// start.
     #[must_use]
     pub fn can_split_at(&self, key: &[u8]) -> bool {
         self.contains(key) && key != self.start_key.as_ref()
     }
 }
 
-/// A peer that has not answered its leader for a while.
+/// A peer that has not responded to its leader for a while.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DownPeer {
     pub peer: PeerId,

@@ -46,8 +46,8 @@ impl NodeState {
 pub enum StoreHealth {
     /// The last heartbeat is at most 20 s old.
     Connected,
-    /// Like `Connected`, but the stream for Region heartbeats has closed since, so commands cannot reach the store. This is no
-    /// problem to report, because TiKV closes its stream whenever it reconnects.
+    /// Like `Connected`, but the stream for Region heartbeats has closed since, so commands cannot reach the
+    /// store. This is no problem to report, because TiKV closes its stream whenever it reconnects.
     StreamClosed,
     /// This planner has received no heartbeat from the store yet, and the store still has time to send one.
     Awaited(OnRecord),
@@ -55,8 +55,8 @@ pub enum StoreHealth {
     Disconnected,
     /// No heartbeat for more than 10 min.
     Unhealthy,
-    /// Down according to the last recorded heartbeat. A new planner does not replace the replicas yet, because the
-    /// record may be old.
+    /// Down according to the last recorded heartbeat. A new planner does not replace the replicas yet,
+    /// because the record may be old.
     DownOnRecord,
     /// No heartbeat for `max_store_down_time_ms` or longer. The replicas are replaced.
     Down,
@@ -64,7 +64,8 @@ pub enum StoreHealth {
     Removed,
 }
 
-/// The state of a store according to the last heartbeat that an earlier leader recorded. The record may be minutes old.
+/// The state of a store according to the last heartbeat that an earlier leader recorded. The record may be
+/// minutes old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum OnRecord {
     /// The recorded heartbeat is at most 20 s old.
@@ -111,8 +112,9 @@ impl StoreHealth {
         }
     }
 
-    /// Like `problem`, for a replica that its leader reports as down. If the store sends no heartbeats either, this is
-    /// enough to blame the store. None when the store is connected, because then only the replica is down.
+    /// Like `problem`, for a replica that its leader reports as down. If the store sends no heartbeats
+    /// either, this is enough to blame the store. None when the store is connected, because then only the
+    /// replica is down.
     #[must_use]
     pub const fn problem_of_missed(self) -> Option<StoreProblem> {
         match self {
@@ -158,14 +160,15 @@ pub struct StoreLabel {
     pub value: String,
 }
 
-/// True for the label `engine = tiflash`, which TiFlash stores have. Compute nodes of TiFlash have another value, and
-/// hold no replicas.
+/// True for the label `engine = tiflash`, which TiFlash stores have. Compute nodes of TiFlash have another
+/// value, and hold no replicas.
 #[must_use]
 pub fn is_tiflash_label(key: &str, value: &str) -> bool {
     key == "engine" && value == "tiflash"
 }
 
-/// True for the label of a compute node of TiFlash. Such a node registers as a store, but crashes if it gets a replica.
+/// True for the label of a compute node of TiFlash. Such a node registers as a store, but crashes if it gets
+/// a replica.
 pub(crate) fn is_compute_label(key: &str, value: &str) -> bool {
     key == "engine" && value == "tiflash_compute"
 }
@@ -198,7 +201,8 @@ pub struct StoreStats {
     pub applying_snapshots: u64,
     /// The store asks for less work.
     pub is_busy: bool,
-    /// When the store's process started, in seconds since 1970 by its own clock. 0 when it does not report this.
+    /// When the store's process started, in seconds since 1970 by its own clock. 0 when it does not report
+    /// this.
     pub started_s: u64,
     /// The time since its previous heartbeat, by its own account. 0 when it does not report this.
     pub interval_ms: u64,

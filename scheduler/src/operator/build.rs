@@ -1,5 +1,5 @@
-//! Builds the steps of operators in a safe order: new replicas are added before old ones are removed, and leadership
-//! moves before its peer is removed.
+//! Builds the steps of operators in a safe order: new replicas are added before old ones are removed, and
+//! leadership moves before its peer is removed.
 
 use super::Step;
 use crate::model::{Peer, PeerRole, RegionView};
@@ -13,8 +13,8 @@ pub(crate) enum IncomingPeer {
     New(Peer),
 }
 
-/// Replaces `old` by `new` in one joint change. `next_leader` is needed when `old` is the leader and another voter can
-/// take over.
+/// Replaces `old` by `new` in one joint change. `next_leader` is needed when `old` is the leader and another
+/// voter can take over.
 pub(crate) fn replace(
     region: &RegionView,
     old: Peer,
@@ -26,7 +26,8 @@ pub(crate) fn replace(
     }
     let leads = region.leader.id == old.id;
     let mut steps = Vec::with_capacity(6);
-    // Transfer first, so that the snapshot comes from a store that stays. `checker/sender.rs` may change that in a drain.
+    // Transfer first, so that the snapshot comes from a store that stays. `checker/sender.rs` may change that
+    // in a drain.
     if let (true, Some(to)) = (leads, next_leader) {
         steps.push(Step::TransferLeader { from: old.store, to });
     }
@@ -91,17 +92,17 @@ pub(crate) fn leave_joint(region: &RegionView, next_leader: Option<Peer>) -> Vec
     transfer.into_iter().chain([Step::LeaveJoint { promote, demote }]).collect()
 }
 
-/// Moves the replicas to exactly the stores of `targets`. A peer with ID 0 in `targets` is new. `next_leader` is the
-/// leader afterwards. With none, the current leader stays, and it must stay a voter. Witnesses get their data first, and
-/// replicas drop theirs last.
+/// Moves the replicas to exactly the stores of `targets`. A peer with ID 0 in `targets` is new. `next_leader`
+/// is the leader afterwards. With none, the current leader stays, and it must stay a voter. Witnesses get
+/// their data first, and replicas drop theirs last.
 pub(crate) fn rearrange(region: &RegionView, targets: &[Peer], next_leader: Option<Peer>) -> Vec<Step> {
     let is_voter = |peer: &Peer| region.meta.peer(peer.id).is_some_and(|p| p.role == PeerRole::Voter);
     let stays_voter =
         |peer: &Peer| targets.iter().any(|t| t.store == peer.store && t.role == PeerRole::Voter);
     let new = targets.iter().filter(|t| region.meta.peer(t.id).is_none());
     let mut steps: Vec<Step> = new.map(|t| Step::AddLearner(as_learner(*t))).collect();
-    // TiKV refuses a change of role that names another witness flag than the peer has. Between the two kinds of switches, a
-    // peer is a witness only if it is one both before and after the operator.
+    // TiKV refuses a change of role that names another witness flag than the peer has. Between the two kinds
+    // of switches, a peer is a witness only if it is one both before and after the operator.
     let between_switches = |peer: &Peer| {
         let mut versions = region.meta.peers.iter().chain(targets).filter(|p| p.store == peer.store);
         Peer { is_witness: versions.all(|p| p.is_witness), ..*peer }

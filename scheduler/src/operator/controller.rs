@@ -17,14 +17,14 @@ use crate::model::{OperatorId, RegionId, RegionView, StoreHealth, StoreId, Time}
 use crate::placement::{PeerFit, Place};
 use crate::refusal::{Lasting, Refusal};
 
-/// An operator ends when its Region is missing from the index for this long, in ms. During a split, the new Regions
-/// report one after another, so the Region may be missing only for a moment.
+/// An operator ends when its Region is missing from the index for this long, in ms. During a split, the new
+/// Regions report one after another, so the Region may be missing only for a moment.
 const VANISHED_MS: u64 = 10_000;
 /// The planner looks for a missing Region this often, in ms.
 const LOOK_FOR_MS: u64 = 2_000;
 
-/// The cluster, and the operators that change it. Checkers and schedulers read the cluster here and start operators.
-/// They also note here why they start none.
+/// The cluster, and the operators that change it. Checkers and schedulers read the cluster here and start
+/// operators. They also note here why they start none.
 #[derive(Debug)]
 pub(crate) struct OperatorController {
     pub cluster: Cluster,
@@ -112,7 +112,8 @@ impl OperatorController {
         self.running.count(kind)
     }
 
-    /// Notes whether snapshots of repairs are slow. Only then is it worth moving a leader to a store that can send one.
+    /// Notes whether snapshots of repairs are slow. Only then is it worth moving a leader to a store that can
+    /// send one.
     pub fn note_slow_snapshots(&mut self, now: Time) {
         const SLOW_SNAPSHOT_MS: u64 = 1_000;
         self.cluster.has_slow_snapshots = self.count(OperatorKind::Replica) > 0
@@ -150,12 +151,13 @@ impl OperatorController {
         if running >= limit { Err(Refusal::OperatorLimit { item, running, limit }) } else { Ok(()) }
     }
 
-    /// Starts an operator and sends its first command. It replaces a running one of the Region. The caller has checked
-    /// [`OperatorController::may_start`].
+    /// Starts an operator and sends its first command. It replaces a running one of the Region. The caller
+    /// has checked [`OperatorController::may_start`].
     ///
     /// # Errors
-    /// `BreaksRules`, `LabelForbids`, `StoreLimit`, `MovesInFlight`, `Shadow` or `IdsLacking`. Then nothing has changed. For operators
-    /// that users request, only the number of replicas is checked, and no store limit applies.
+    /// `BreaksRules`, `LabelForbids`, `StoreLimit`, `MovesInFlight`, `Shadow` or `IdsLacking`. Then nothing
+    /// has changed. For operators that users request, only the number of replicas is checked, and no store
+    /// limit applies.
     pub fn start(
         &mut self,
         now: Time,
@@ -203,8 +205,8 @@ impl OperatorController {
         Ok(id)
     }
 
-    /// Cancels the Region's operator. Completed steps are not undone, and the checkers examine the Region again. The
-    /// error is `NoOperator`.
+    /// Cancels the Region's operator. Completed steps are not undone, and the checkers examine the Region
+    /// again. The error is `NoOperator`.
     pub fn cancel(&mut self, now: Time, region: RegionId) -> Result<(), Refusal> {
         let gone = self.running.remove(region).ok_or(Refusal::NoOperator(region))?;
         let ended = OperatorChange::Ended(EndReason::Cancelled("on request"));
@@ -212,8 +214,8 @@ impl OperatorController {
         Ok(())
     }
 
-    /// Ends the operator of a Region whose replica on this store has turned out to be damaged. It was planned with a healthy
-    /// replica, and could wait for minutes for a snapshot from or to the damaged one.
+    /// Ends the operator of a Region whose replica on this store has turned out to be damaged. It was planned
+    /// with a healthy replica, and could wait for minutes for a snapshot from or to the damaged one.
     pub fn make_way_for_damage(&mut self, now: Time, region: RegionId, store: StoreId) {
         let index = &self.cluster.index;
         let has_replica = index.find(region).is_some_and(|slot| index.role_on(slot, store).is_some());
@@ -270,13 +272,15 @@ impl OperatorController {
             self.end(now, running, progress.changes);
             return;
         }
-        // The heartbeat that completes a transfer comes from a new leader, which may at first report a healthy peer as down.
+        // The heartbeat that completes a transfer comes from a new leader, which may at first report a
+        // healthy peer as down.
         let has_advanced =
             progress.changes.iter().any(|change| matches!(change, OperatorChange::StepDone { .. }));
         for change in progress.changes {
             self.log(now, &running.operator, change);
         }
-        // Without a majority, no change of a Region ends. Its operator would keep others from starting until it times out.
+        // Without a majority, no change of a Region ends. Its operator would keep others from starting until
+        // it times out.
         let may_wait = has_advanced || running.operator.kind() == OperatorKind::Admin;
         if !may_wait && self.cluster.check_majority(view, now).is_err() {
             let reason = EndReason::Cancelled("the majority of the replicas is lost");
@@ -294,7 +298,8 @@ impl OperatorController {
             self.end(now, running, vec![OperatorChange::Ended(reason)]);
             return;
         }
-        // The steps were planned for other rules or labels. A joint state can only be left, so it needs no check.
+        // The steps were planned for other rules or labels. A joint state can only be left, so it needs no
+        // check.
         if running.rules_version != self.cluster.rules_version && !view.meta.is_joint() {
             let Operator { cause, steps, current, .. } = &running.operator;
             if check_outcome(*cause, &steps[*current..], view, &self.cluster, now).is_err() {
@@ -325,8 +330,8 @@ impl OperatorController {
         self.running.insert(running);
     }
 
-    /// True when a repair is about to remove a misplaced voter that it has demoted, and that now fills the empty place of a learner.
-    /// With an isolation level, the peer may be too near to others for that.
+    /// True when a repair is about to remove a misplaced voter that it has demoted, and that now fills the
+    /// empty place of a learner. With an isolation level, the peer may be too near to others for that.
     fn removes_needed_learner(&self, now: Time, operator: &Operator, view: &RegionView) -> bool {
         let left = &operator.steps[operator.current..];
         let (Cause::ReplaceMisplacedPeer, [Step::RemovePeer(old)]) = (operator.cause, left) else {
@@ -342,8 +347,8 @@ impl OperatorController {
         rule.is_some_and(|rule| !rule.votes() && rule.isolation_levels == 0)
     }
 
-    /// True when a merge, or an operator that a user requested, must make way for a repair. It waits for healthy voters,
-    /// but the Region has lost one, and the repair cannot start before this operator ends.
+    /// True when a merge, or an operator that a user requested, must make way for a repair. It waits for
+    /// healthy voters, but the Region has lost one, and the repair cannot start before this operator ends.
     fn gives_way(&self, now: Time, operator: &Operator, view: &RegionView) -> bool {
         let waits = matches!(operator.waits_for(), Some(Refusal::TooFewHealthy { .. }));
         let merges = matches!(operator.steps.get(operator.current), Some(Step::MergeRegion { .. }));
@@ -401,8 +406,9 @@ impl OperatorController {
         }
     }
 
-    /// Starts `switch-witness-interval` after a witness was to get data, and after a store has ignored the command to become a
-    /// witness. Otherwise, the operators for such a store would keep all other repairs waiting.
+    /// Starts `switch-witness-interval` after a witness was to get data, and after a store has ignored the
+    /// command to become a witness. Otherwise, the operators for such a store would keep all other repairs
+    /// waiting.
     fn note_witness_switch(&mut self, operator: &Operator, changes: &[OperatorChange], now: Time) {
         let Some(Step::SwitchWitness(peer)) = operator.steps.last() else { return };
         if !peer.is_witness || changes.iter().any(is_timeout) {
@@ -411,8 +417,8 @@ impl OperatorController {
         }
     }
 
-    /// Makes the planner avoid a store to which a leader transfer has timed out. The target is not to blame if the leader's own
-    /// store is slow or does not receive commands.
+    /// Makes the planner avoid a store to which a leader transfer has timed out. The target is not to blame
+    /// if the leader's own store is slow or does not receive commands.
     fn note_ignored_transfer(&mut self, operator: &Operator, changes: &[OperatorChange], now: Time) {
         let Some(Step::TransferLeader { from, to }) = operator.steps.get(operator.current) else { return };
         let cluster = &mut self.cluster;

@@ -11,8 +11,8 @@ pub enum Measure {
     Leaders,
 }
 
-/// The scores of the two stores, before and after the operator. Both include the effect of operators that were running
-/// or planned before.
+/// The scores of the two stores, before and after the operator. Both include the effect of operators that
+/// were running or planned before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gain {
     pub measure: Measure,

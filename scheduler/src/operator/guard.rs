@@ -1,5 +1,5 @@
-//! Checks the cluster before a command is sent. The peers that a step relies on must work, and enough healthy voters
-//! must remain. The checks run again before each command, because stores can fail in between.
+//! Checks the cluster before a command is sent. The peers that a step relies on must work, and enough healthy
+//! voters must remain. The checks run again before each command, because stores can fail in between.
 
 use super::{Cause, Step, StepBlock, merge};
 use crate::cluster::{Cluster, check_leaders_allowed};
@@ -9,12 +9,12 @@ use crate::model::{
 use crate::placement::{PeerFit, RegionFit};
 use crate::refusal::Refusal;
 
-/// Checks the stores that a step relies on. They must be Up, not on hold, and connected or perhaps restarting. The store of a new
-/// leader must be connected, but may be leaving. If the transfer comes directly after a snapshot, that store was chosen long
-/// ago. It must then still be fit for leaders.
+/// Checks the stores that a step relies on. They must be Up, not on hold, and connected or perhaps
+/// restarting. The store of a new leader must be connected, but may be leaving. If the transfer comes
+/// directly after a snapshot, that store was chosen long ago. It must then still be fit for leaders.
 ///
-/// A step that removes a peer also relies on the new replicas from the steps in `before`, the operator's earlier steps.
-/// The error is `StoreLost`, and it ends the operator.
+/// A step that removes a peer also relies on the new replicas from the steps in `before`, the operator's
+/// earlier steps. The error is `StoreLost`, and it ends the operator.
 pub(super) fn check_stores(
     step: &Step,
     before: &[Step],
@@ -53,8 +53,8 @@ fn incoming_peers(steps: &[Step]) -> impl Iterator<Item = &Peer> {
     steps.iter().filter(|step| !matches!(step, Step::TransferLeader { .. })).flat_map(Step::relies_on)
 }
 
-/// Checks a step that removes votes. A leader that was just elected may wrongly report voters as pending. Until it has
-/// had time to learn their progress, the error is `PeerUnhealthy` for such a voter.
+/// Checks a step that removes votes. A leader that was just elected may wrongly report voters as pending.
+/// Until it has had time to learn their progress, the error is `PeerUnhealthy` for such a voter.
 pub(super) fn check_pending(step: &Step, region: &RegionView, leader_knows: bool) -> Result<(), Refusal> {
     let votes = |id: PeerId| region.meta.peer(id).is_some_and(|p| p.role == PeerRole::Voter);
     let takes_votes = match step {
@@ -72,11 +72,11 @@ pub(super) fn check_pending(step: &Step, region: &RegionView, leader_knows: bool
     behind.filter(|_| takes_votes && !leader_knows).map_or(Ok(()), |id| Err(Refusal::PeerUnhealthy(id)))
 }
 
-/// Checks whether the command of the step may be sent now. `before` are the operator's earlier steps, which added the
-/// replacement for a peer that is removed.
+/// Checks whether the command of the step may be sent now. `before` are the operator's earlier steps, which
+/// added the replacement for a peer that is removed.
 ///
-/// The error says what the step waits for until its deadline: `TooFewHealthy`, or for a new peer `PeerUnhealthy`,
-/// `StoreLeaves` or `StoreSilent`. A merge has further ones.
+/// The error says what the step waits for until its deadline: `TooFewHealthy`, or for a new peer
+/// `PeerUnhealthy`, `StoreLeaves` or `StoreSilent`. A merge has further ones.
 pub(super) fn may_go(
     cause: Cause,
     step: &Step,
@@ -105,8 +105,8 @@ pub(super) fn may_go(
             }
             check_removable(old, region, cluster, now)
         }
-        // It is better to leave a joint state than to keep it. A leader that cannot be reached receives no transfer
-        // anyway.
+        // It is better to leave a joint state than to keep it. A leader that cannot be reached receives no
+        // transfer anyway.
         Step::AddLearner(_)
         | Step::TransferLeader { .. }
         | Step::LeaveJoint { .. }
@@ -118,8 +118,8 @@ pub(super) fn may_go(
     }
 }
 
-/// Checks that a Region that survives the stop of all held stores still does so after the step: with the peers that work now,
-/// and also once all others are back.
+/// Checks that a Region that survives the stop of all held stores still does so after the step: with the
+/// peers that work now, and also once all others are back.
 pub(super) fn check_holds(
     step: &Step,
     region: &RegionView,
@@ -151,8 +151,8 @@ pub(super) fn check_holds(
     }
 }
 
-/// Checks a joint change that demotes voters. As many healthy voters must remain as there are now, or as the rule
-/// requires if that is less.
+/// Checks a joint change that demotes voters. As many healthy voters must remain as there are now, or as the
+/// rule requires if that is less.
 fn check_exchange(coming: usize, demote: &[Peer], region: RegionId, fit: &RegionFit) -> Result<(), Refusal> {
     let voters = fit.peers().iter().filter(|p| p.peer.role == PeerRole::Voter);
     let stays = |p: &&PeerFit| demote.iter().all(|old| old.id != p.peer.id);
@@ -162,8 +162,8 @@ fn check_exchange(coming: usize, demote: &[Peer], region: RegionId, fit: &Region
     if healthy >= needed { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy, needed }) }
 }
 
-/// Checks a change in which the voters in `going` lose their vote or their data. As many healthy voters with data must remain
-/// as there are now, or as the rules require if that is less.
+/// Checks a change in which the voters in `going` lose their vote or their data. As many healthy voters with
+/// data must remain as there are now, or as the rules require if that is less.
 fn check_copies(coming: &[Peer], going: &[Peer], region: RegionId, fit: &RegionFit) -> Result<(), Refusal> {
     let Some(wanted) = fit.copies else { return check_last_copy(coming, going, region, fit) };
     let stays = |p: &&PeerFit| going.iter().all(|old| old.id != p.peer.id);
@@ -176,7 +176,8 @@ fn check_copies(coming: &[Peer], going: &[Peer], region: RegionId, fit: &RegionF
     if healthy >= needed { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy, needed }) }
 }
 
-/// Without `enable-witness`, witnesses count as replicas. They have no data all the same, so one full replica must remain.
+/// Without `enable-witness`, witnesses count as replicas. They have no data all the same, so one full replica
+/// must remain.
 fn check_last_copy(
     coming: &[Peer],
     going: &[Peer],
@@ -195,8 +196,8 @@ fn check_last_copy(
     if is_safe { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy: 0, needed: 1 }) }
 }
 
-/// Checks whether a peer may get the witness flag that it has here. It must work. Before it drops its data, no peer may be
-/// behind, and enough other voters must have the data.
+/// Checks whether a peer may get the witness flag that it has here. It must work. Before it drops its data,
+/// no peer may be behind, and enough other voters must have the data.
 pub(crate) fn check_switch(
     peer: &Peer,
     region: &RegionView,
@@ -216,11 +217,11 @@ pub(crate) fn check_switch(
     check_copies(&[], &[*peer], region.meta.id, &cluster.fit(region, &[], now))
 }
 
-/// Checks whether a peer may be removed. Enough other voters must be healthy: a majority, and as many as the rules
-/// require if the peer itself works.
+/// Checks whether a peer may be removed. Enough other voters must be healthy: a majority, and as many as the
+/// rules require if the peer itself works.
 ///
-/// A peer that seems dead to PD may still be alive for its leader, and take part in the change that removes it. The
-/// others must be able to continue without it then.
+/// A peer that seems dead to PD may still be alive for its leader, and take part in the change that removes
+/// it. The others must be able to continue without it then.
 ///
 /// The error is `TooFewHealthy`, or `StoreSilent` for a learner whose state is not known yet.
 pub(crate) fn check_removable(
@@ -241,8 +242,8 @@ pub(crate) fn check_removable(
     check_other_voters(old, needed, region.meta.id, &fit)
 }
 
-/// Checks whether a bad replica may be removed without a replacement. A majority of the other voters must work, and one of
-/// them must have undamaged data. The error is `TooFewHealthy`.
+/// Checks whether a bad replica may be removed without a replacement. A majority of the other voters must
+/// work, and one of them must have undamaged data. The error is `TooFewHealthy`.
 pub(crate) fn check_discardable(
     old: &Peer,
     region: &RegionView,
@@ -274,7 +275,8 @@ fn other_voters<'a>(old: &'a Peer, fit: &'a RegionFit) -> impl Iterator<Item = &
     fit.peers().iter().filter(|p| p.peer.id != old.id && p.peer.role == PeerRole::Voter)
 }
 
-/// A store whose stream has just closed may be dead. That is no reason for a repair yet, but a reason to wait.
+/// A store whose stream has just closed may be dead. That is no reason for a repair yet, but a reason to
+/// wait.
 fn surely_works(peer: &PeerFit) -> bool {
     peer.health.works() == Some(true) && peer.health.store.health != StoreHealth::StreamClosed
 }

@@ -1,5 +1,5 @@
-//! IDs that the caller has reserved. The planner uses them in order. It cannot allocate IDs itself, because that needs
-//! a durable counter.
+//! IDs that the caller has reserved. The planner uses them in order. It cannot allocate IDs itself, because
+//! that needs a durable counter.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +11,7 @@ use crate::refusal::Refusal;
 const LOW_WATER: u64 = 128;
 /// IDs per request.
 const REQUEST: u64 = 512;
-/// An unanswered request is repeated after this time in ms.
+/// A request without a response is repeated after this time in ms.
 const ASK_AGAIN_MS: u64 = 5_000;
 
 /// A range of reserved IDs: `count` consecutive numbers from `first` on. They are used for peers and Regions.
@@ -52,8 +52,9 @@ impl IdPool {
         self.available
     }
 
-    /// The next ID, if the pool has one. IDs are used in order, so all Regions that came from splits have lower IDs. A
-    /// Region that a recovery or a tool has created can have a higher one, until `use_above` drops the IDs below it.
+    /// The next ID, if the pool has one. IDs are used in order, so all Regions that came from splits have
+    /// lower IDs. A Region that a recovery or a tool has created can have a higher one, until `use_above`
+    /// drops the IDs below it.
     pub fn next_id(&self) -> Option<u64> {
         self.ranges.front().map(|range| range.first)
     }
@@ -78,8 +79,8 @@ impl IdPool {
         Some(id)
     }
 
-    /// Assigns IDs to the new peers in the steps. They still have ID 0, and their stores distinguish them. The error is
-    /// `IdsLacking`.
+    /// Assigns IDs to the new peers in the steps. They still have ID 0, and their stores distinguish them.
+    /// The error is `IdsLacking`.
     pub fn name_new_peers(&mut self, mut steps: Vec<Step>) -> Result<Vec<Step>, Refusal> {
         let mut ids: BTreeMap<StoreId, PeerId> = BTreeMap::new();
         for step in &steps {

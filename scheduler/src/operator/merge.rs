@@ -1,6 +1,6 @@
-//! Merges of two neighbouring Regions. Each of them has an operator, and both operators end together. The source first
-//! gets its replicas on the stores of the target. Then its leader receives the command. The target only waits, so that
-//! nothing else changes it.
+//! Merges of two neighbouring Regions. Each of them has an operator, and both operators end together. The
+//! source first gets its replicas on the stores of the target. Then its leader receives the command. The
+//! target only waits, so that nothing else changes it.
 
 use super::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, build};
 use crate::checker;
@@ -9,11 +9,12 @@ use crate::index::Slot;
 use crate::model::{OperatorId, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
-/// Maximum number of concurrent merges of Regions with a replica on the same store. A store stalls when it has too many.
+/// Maximum number of concurrent merges of Regions with a replica on the same store. A store stalls when it
+/// has too many.
 const STORE_MERGES_MAX: u64 = 16;
 
-/// Starts the merge of `source` into its neighbour `target`. Returns the ID of the source's operator. If it is refused,
-/// nothing has changed.
+/// Starts the merge of `source` into its neighbour `target`. Returns the ID of the source's operator. If it
+/// is refused, nothing has changed.
 pub(crate) fn start_merge(
     control: &mut OperatorController,
     now: Time,
@@ -72,7 +73,8 @@ pub(crate) fn check_merge(
     Ok((from, into))
 }
 
-/// Checks whether the leader of the source may receive the command now: both Regions are healthy, and on the same stores.
+/// Checks whether the leader of the source may receive the command now: both Regions are healthy, and on the
+/// same stores.
 pub(super) fn check_ready(source: &RegionView, target: RegionId, cluster: &Cluster) -> Result<(), Refusal> {
     let slot = cluster.index.find(target).ok_or(Refusal::UnknownRegion(target))?;
     let target = cluster.index.view(slot);
@@ -85,8 +87,9 @@ pub(super) fn check_ready(source: &RegionView, target: RegionId, cluster: &Clust
     }
 }
 
-/// Whether the Region can still merge, if it is the source of this step. It cannot after a split between the two Regions, if
-/// other placement rules or labels begin there now, or during a hold. If the target is unknown, its own operator ends soon.
+/// Whether the Region can still merge, if it is the source of this step. It cannot after a split between the
+/// two Regions, if other placement rules or labels begin there now, or during a hold. If the target is
+/// unknown, its own operator ends soon.
 pub(super) fn is_possible(step: &Step, region: &RegionView, cluster: &Cluster) -> bool {
     let target = match step {
         Step::MergeRegion { source, target, .. } if *source == region.meta.id => cluster.index.find(*target),
@@ -146,8 +149,8 @@ fn check_store_merges(cluster: &Cluster, target: &RegionView) -> Result<(), Refu
     Err(Refusal::OperatorLimit { item: "merges per store", running, limit })
 }
 
-/// The steps after which the source has its replicas on the stores of the target, in the same roles. Empty if it has them
-/// there already.
+/// The steps after which the source has its replicas on the stores of the target, in the same roles. Empty if
+/// it has them there already.
 fn moves(cluster: &Cluster, source: &RegionView, target: &RegionView) -> Vec<Step> {
     if places(cluster, source) == places(cluster, target) {
         return Vec::new();

@@ -1,5 +1,5 @@
-//! Operators. An operator is a plan for one Region, in steps. A step is done only when a heartbeat shows its effect,
-//! not when its command was sent.
+//! Operators. An operator is a plan for one Region, in steps. A step is done only when a heartbeat shows its
+//! effect, not when its command was sent.
 
 pub(crate) mod build;
 mod controller;
@@ -164,7 +164,8 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// True when leaders have to leave a store or a witness. They do so even if the placement rules want them there.
+    /// True when leaders have to leave a store or a witness. They do so even if the placement rules want them
+    /// there.
     pub(crate) const fn evicts(self) -> bool {
         matches!(
             self,
@@ -245,7 +246,8 @@ impl Cause {
         }
     }
 
-    /// True if the operator only evens out the load of the stores. The label `schedule=deny` forbids such operators.
+    /// True if the operator only evens out the load of the stores. The label `schedule=deny` forbids such
+    /// operators.
     pub(crate) const fn is_balance(self) -> bool {
         let is_balanced = matches!(
             self.kind(),
@@ -347,8 +349,8 @@ pub enum EndReason {
         /// Why the planner held back the command at the end, if it did.
         waits_for: Option<Refusal>,
     },
-    /// The store was to find a split key itself, and has not split the Region in time. It reports nothing when it finds
-    /// no key.
+    /// The store was to find a split key itself, and has not split the Region in time. It reports nothing
+    /// when it finds no key.
     NotSplit {
         /// Time limit of the step.
         limit_ms: u64,

@@ -1,5 +1,5 @@
-//! Checks before an operator starts that it does not leave the Region further from its placement rules. Only an operator
-//! that a user requested may do that.
+//! Checks before an operator starts that it does not leave the Region further from its placement rules. Only
+//! an operator that a user requested may do that.
 
 use super::{Cause, OperatorKind, Step};
 use crate::cluster::Cluster;
@@ -9,7 +9,8 @@ use crate::placement::{Place, RegionFit, Reported};
 use crate::refusal::Refusal;
 use crate::rules::ResolvedRule;
 
-/// Location labels that are counted, and the bits of each counter. A Region has at most 2,016 pairs of replicas.
+/// Location labels that are counted, and the bits of each counter. A Region has at most 2,016 pairs of
+/// replicas.
 const LEVELS_MAX: usize = 10;
 const PAIR_BITS: usize = 12;
 
@@ -28,9 +29,10 @@ struct RuleViolations {
     shared: u128,
 }
 
-/// Checks what the operator would change. Repairs may bring replicas closer together, up to the isolation level, and may
-/// leave a wrong leader to the next repair: a replica in the same location is better than none. Without placement rules,
-/// `choose_store` alone decides about the locations of repairs. The error is `BreaksRules`.
+/// Checks what the operator would change. Repairs may bring replicas closer together, up to the isolation
+/// level, and may leave a wrong leader to the next repair: a replica in the same location is better than
+/// none. Without placement rules, `choose_store` alone decides about the locations of repairs. The error is
+/// `BreaksRules`.
 pub(crate) fn check_outcome(
     cause: Cause,
     steps: &[Step],
@@ -80,7 +82,8 @@ pub(crate) fn check_outcome(
     }
 }
 
-/// True when the Region would have too many peers after one of the steps. The planner would then refuse its heartbeats.
+/// True when the Region would have too many peers after one of the steps. The planner would then refuse its
+/// heartbeats.
 fn exceeds_peers_max(steps: &[Step], region: &RegionView) -> bool {
     let mut count = region.meta.peers.len();
     steps.iter().any(|step| {

@@ -1,13 +1,14 @@
-//! Paces scatters. A request that the store limits do not allow yet waits for them, because not every client asks again. Its
-//! stores are chosen only when it starts, so a waiting Region reserves nothing and delays no repair.
+//! Paces scatters. A request that the store limits do not allow yet waits for them, because not every client
+//! asks again. Its stores are chosen only when it starts, so a waiting Region reserves nothing and delays no
+//! repair.
 
 use super::{Cause, OperatorController, OperatorRequest, start_requested};
 use crate::explain::Subject;
 use crate::model::{OperatorId, Time};
 use crate::refusal::Refusal;
 
-/// Like [`start_requested`], but a scatter that only lacks room in the store limits is queued. The error is then
-/// `ScatterQueued`, unless the queue is full.
+/// Like [`start_requested`], but a scatter that only lacks room in the store limits is queued. The error is
+/// then `ScatterQueued`, unless the queue is full.
 pub(crate) fn start_or_queue(
     control: &mut OperatorController,
     now: Time,

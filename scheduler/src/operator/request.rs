@@ -17,8 +17,8 @@ use crate::model::{
 };
 use crate::refusal::Refusal;
 
-/// Maximum number of split keys per request. A store may split at only some of them per command. The time limit starts again
-/// after each split.
+/// Maximum number of split keys per request. A store may split at only some of them per command. The time
+/// limit starts again after each split.
 const SPLIT_KEYS_MAX: u64 = 1_024;
 /// Maximum number of bytes in the name of a group that is scattered. TiDB uses the table's ID.
 const GROUP_BYTES_MAX: usize = 1_024;
@@ -73,8 +73,8 @@ pub enum OperatorRequest {
     /// Moves the replicas of a Region to exactly these stores.
     TransferRegion {
         region: RegionId,
-        /// The stores with the requested roles. Each store occurs at most once. At most one is the leader, and at least
-        /// one must be a voter.
+        /// The stores with the requested roles. Each store occurs at most once. At most one is the leader,
+        /// and at least one must be a voter.
         targets: Vec<(StoreId, TargetRole)>,
     },
     /// Transfers the leadership.
@@ -97,14 +97,16 @@ pub enum OperatorRequest {
         /// The neighbour, which gets the keys.
         target: RegionId,
     },
-    /// Spreads the replicas and leaders of a group of Regions evenly over the stores. Each Region is requested on its
-    /// own. A Region that is in the right place already is refused with `NothingToDo`, and counts for its group, too. So is
-    /// a Region that its affinity group keeps on its stores, but it does not count.
+    /// Spreads the replicas and leaders of a group of Regions evenly over the stores. Each Region is
+    /// requested on its own. A Region that is in the right place already is refused with `NothingToDo`, and
+    /// counts for its group, too. So is a Region that its affinity group keeps on its stores, but it does not
+    /// count.
     Scatter {
         region: RegionId,
         /// Any name that the Regions have in common, such as the ID of their table.
         group: String,
-        /// Without this, a Region that has data may have to wait for the store limits, and is refused with `ScatterQueued`.
+        /// Without this, a Region that has data may have to wait for the store limits, and is refused with
+        /// `ScatterQueued`.
         skips_limits: bool,
     },
 }
@@ -126,8 +128,8 @@ impl OperatorRequest {
         }
     }
 
-    /// Checks the part of the request that does not depend on the cluster, so that nobody repeats it in vain. The error
-    /// is `BadRequest`.
+    /// Checks the part of the request that does not depend on the cluster, so that nobody repeats it in vain.
+    /// The error is `BadRequest`.
     pub fn check(&self) -> Result<(), Refusal> {
         if let OperatorRequest::Scatter { group, .. } = self
             && group.len() > GROUP_BYTES_MAX
@@ -168,7 +170,7 @@ pub(crate) fn start_requested(
     let slot = control.cluster.index.find(region).ok_or(Refusal::UnknownRegion(region))?;
     let running = control.kind(region);
     if running == Some(OperatorKind::Admin) {
-        // A client repeats a request to scatter when it received no answer.
+        // A client repeats a request to scatter when it received no response.
         let is_repeated = control.operator(region).is_some_and(|running| {
             running.cause == Cause::ScatterRegion && request.cause() == Cause::ScatterRegion
         });
@@ -223,8 +225,8 @@ struct Requested<'a> {
 }
 
 impl Requested<'_> {
-    /// The steps of the request. New peers have ID 0, and get theirs when the operator starts. `is_repaired` is true
-    /// while a repair of the Region runs.
+    /// The steps of the request. New peers have ID 0, and get theirs when the operator starts. `is_repaired`
+    /// is true while a repair of the Region runs.
     fn steps(&self, request: &OperatorRequest, is_repaired: bool) -> Result<Vec<Step>, Refusal> {
         let view = self.view;
         match request {
@@ -236,7 +238,8 @@ impl Requested<'_> {
                 Ok(vec![Step::AddLearner(peer)])
             }
             OperatorRequest::RemovePeer { store, .. } => {
-                // Like for every operator, the number of healthy voters is checked before the command is sent.
+                // Like for every operator, the number of healthy voters is checked before the command is
+                // sent.
                 let old = *view.meta.peer_on(*store).ok_or(Refusal::HoldsNoReplica(*store))?;
                 // Keep a running repair if the requested operator could only wait.
                 if is_repaired {
@@ -324,8 +327,8 @@ impl Requested<'_> {
         let next = match chosen {
             Some(store) => Some(store),
             None if may_lead(role_on(view.leader.store)) => None,
-            // Prefer a store that already has a voter, because it can take over at once. Among these, choose the one
-            // with the fewest leaders for its weight.
+            // Prefer a store that already has a voter, because it can take over at once. Among these, choose
+            // the one with the fewest leaders for its weight.
             None => {
                 let candidates = peers
                     .iter()
@@ -347,8 +350,8 @@ impl Requested<'_> {
         Ok(build::rearrange(view, &peers, next))
     }
 
-    /// The peer for a store that a user chose. A healthy learner there can be promoted. Otherwise, the store must be
-    /// connected. Store limits do not apply to user requests.
+    /// The peer for a store that a user chose. A healthy learner there can be promoted. Otherwise, the store
+    /// must be connected. Store limits do not apply to user requests.
     fn incoming_peer(&self, store: StoreId) -> Result<IncomingPeer, Refusal> {
         let known = self.cluster.stores.get(store).ok_or(Refusal::UnknownStore(store))?;
         match self.view.meta.peer_on(store) {

@@ -7,17 +7,18 @@ use crate::heat::places;
 use crate::model::{OperatorId, Peer, PeerId, RegionEpoch, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
-/// A command without an effect is repeated after this time in ms. The time doubles with each repetition, up to the
-/// second limit.
+/// A command without an effect is repeated after this time in ms. The time doubles with each repetition, up
+/// to the second limit.
 const RESEND_MS_MIN: u64 = 2_000;
 const RESEND_MS_MAX: u64 = 8_000;
 /// A step that waits for a peer is checked this often in ms, and also at each heartbeat of the Region.
 const CHECK_AGAIN_MS: u64 = 2_000;
-/// A new leader of a Region reports the other peers as pending until they have answered it. After this time in ms, its
-/// reports are reliable.
+/// A new leader of a Region reports the other peers as pending until they have responded to it. After this
+/// time in ms, its reports are reliable.
 const LEADER_LEARNS_MS: u64 = 5_000;
-/// A store ignores a leader transfer without telling PD. After this time in ms, in which it has received three commands, the
-/// planner gives up and tries another target. If a user has chosen the target, the limit of the step applies instead.
+/// A store ignores a leader transfer without telling PD. After this time in ms, in which it has received
+/// three commands, the planner gives up and tries another target. If a user has chosen the target, the limit
+/// of the step applies instead.
 const TRANSFER_MS: u64 = 8_000;
 
 #[derive(Clone, Debug)]
@@ -29,8 +30,8 @@ pub(crate) struct Operator {
     pub current: usize,
     pub created: Time,
     pub step_started: Time,
-    /// Epoch of the Region when the operator was created. All later changes of `conf_ver` must come from the operator's
-    /// own steps.
+    /// Epoch of the Region when the operator was created. All later changes of `conf_ver` must come from the
+    /// operator's own steps.
     pub origin: RegionEpoch,
     /// Weight of the Region when the operator was created. Each move counts with this weight.
     pub weight_kib: u64,
@@ -135,8 +136,9 @@ impl Operator {
         self.waits.as_ref().map(|wait| &wait.why)
     }
 
-    /// Checks the operator against the newest state of the Region. It completes steps, sends or repeats the command,
-    /// and ends the operator if necessary. While a peer or store that the step needs does not work, the step waits.
+    /// Checks the operator against the newest state of the Region. It completes steps, sends or repeats the
+    /// command, and ends the operator if necessary. While a peer or store that the step needs does not work,
+    /// the step waits.
     pub fn advance(&mut self, region: &RegionView, cluster: &Cluster, now: Time) -> OperatorProgress {
         let mut progress = OperatorProgress::default();
         if (self.led.0, self.led.1) != (region.leader.id, region.term) {
@@ -165,7 +167,8 @@ impl Operator {
             progress.over = true;
             return progress;
         };
-        // A store may split at only some of the keys. The time limit of the step starts again after each split.
+        // A store may split at only some of the keys. The time limit of the step starts again after each
+        // split.
         let left = step.keys_left(&region.meta);
         if left < self.keys_left {
             (self.keys_left, self.step_started) = (left, now);
@@ -187,8 +190,8 @@ impl Operator {
         progress
     }
 
-    /// When the planner must check the operator even without a heartbeat: at the next repetition or the deadline of the
-    /// step.
+    /// When the planner must check the operator even without a heartbeat: at the next repetition or the
+    /// deadline of the step.
     pub fn next_check(&self) -> Time {
         let again = match (&self.waits, self.sent) {
             (Some(wait), _) => wait.checked.after_ms(CHECK_AGAIN_MS),

@@ -1,5 +1,5 @@
-//! Scatters a Region: moves its replicas and its leader to the stores that have the fewest of its group. Each store then
-//! has the floor or the ceiling of the mean, as far as the placement rules and the disks allow it.
+//! Scatters a Region: moves its replicas and its leader to the stores that have the fewest of its group. Each
+//! store then has the floor or the ceiling of the mean, as far as the placement rules and the disks allow it.
 
 use super::{Step, build};
 use crate::checker;
@@ -55,8 +55,9 @@ pub(crate) fn scatter_steps(
     Ok(build::rearrange(view, &targets, Some(plan.target(&leader))))
 }
 
-/// Checks the steps of a scatter against the limits of the stores. An empty Region always passes, because it copies no
-/// data, and the client that has just created it waits. The error is `StoreLimit` or `MovesInFlight`.
+/// Checks the steps of a scatter against the limits of the stores. An empty Region always passes, because it
+/// copies no data, and the client that has just created it waits. The error is `StoreLimit` or
+/// `MovesInFlight`.
 pub(super) fn check_scatter_limits(
     cluster: &Cluster,
     view: &RegionView,
@@ -74,8 +75,8 @@ fn has_data(view: &RegionView) -> bool {
 struct Plan<'a> {
     cluster: &'a Cluster,
     view: &'a RegionView,
-    /// The Region with its peers on their new stores. They keep their IDs here, so that the check of each move takes the
-    /// earlier ones into account.
+    /// The Region with its peers on their new stores. They keep their IDs here, so that the check of each
+    /// move takes the earlier ones into account.
     planned: RegionView,
     scatter: &'a Scatter<'a>,
     now: Time,
@@ -93,8 +94,8 @@ impl Plan<'_> {
         (self.scatter.share)(store)
     }
 
-    /// The peer for the steps of the operator. A new peer has the ID 0. A store that has a replica already keeps it, even
-    /// if another one was planned to take its place.
+    /// The peer for the steps of the operator. A new peer has the ID 0. A store that has a replica already
+    /// keeps it, even if another one was planned to take its place.
     fn target(&self, peer: &Peer) -> Peer {
         let present = self.view.meta.peer_on(peer.store);
         present.map_or(Peer { id: PeerId(0), ..*peer }, |present| Peer { role: peer.role, ..*present })
@@ -110,9 +111,9 @@ impl Plan<'_> {
         })
     }
 
-    /// The store with the fewest replicas of the group, if it has fewer than `from` and may take this replica. Among
-    /// equal ones, the store that leads the fewest of them comes first, then an idle one for a hot Region, and then the one
-    /// with the least data.
+    /// The store with the fewest replicas of the group, if it has fewer than `from` and may take this
+    /// replica. Among equal ones, the store that leads the fewest of them comes first, then an idle one for a
+    /// hot Region, and then the one with the least data.
     fn emptier_store(&self, from: StoreId) -> Option<StoreId> {
         let most = self.share(from).replicas;
         let new_load = self.cluster.new_replica_load(self.view.meta.id, Some(from));
@@ -137,7 +138,8 @@ impl Plan<'_> {
     fn may_move(&self, from: StoreId, to: StoreId) -> bool {
         let (cluster, now) = (self.cluster, self.now);
         let Some(store) = cluster.stores.get(to) else { return false };
-        // A store keeps the peer that it has, so that peer must be of the same kind as the one whose place it takes.
+        // A store keeps the peer that it has, so that peer must be of the same kind as the one whose place it
+        // takes.
         let is_witness =
             |region: &RegionView, on| region.meta.peer_on(on).map(|p| cluster.config.is_witness(p));
         is_witness(self.view, to).is_none_or(|kind| Some(kind) == is_witness(&self.planned, from))
@@ -151,8 +153,9 @@ impl Plan<'_> {
             && check_move(cluster, &self.planned, from, to, now).is_ok()
     }
 
-    /// The peer whose store leads the fewest Regions of the group. Among equal ones, the present leader stays, and then
-    /// replicas that exist already come first, because they need no snapshot. If no store may lead, the leader stays.
+    /// The peer whose store leads the fewest Regions of the group. Among equal ones, the present leader
+    /// stays, and then replicas that exist already come first, because they need no snapshot. If no store may
+    /// lead, the leader stays.
     fn leader(&self) -> Option<Peer> {
         let order = |peer: &&Peer| {
             let is_new = self.view.meta.peer_on(peer.store).is_none();
@@ -164,8 +167,8 @@ impl Plan<'_> {
         peers.filter(|peer| self.can_lead(peer, peer.store)).min_by_key(order).or_else(stays).copied()
     }
 
-    /// Whether the peer can lead on this store. A transfer waits for a replica that is behind, as all are for a moment
-    /// after a split.
+    /// Whether the peer can lead on this store. A transfer waits for a replica that is behind, as all are for
+    /// a moment after a split.
     fn can_lead(&self, peer: &Peer, on: StoreId) -> bool {
         let store = self.cluster.stores.get(on);
         let target = self.target(&Peer { store: on, ..*peer });
@@ -176,8 +179,9 @@ impl Plan<'_> {
             && self.cluster.leader_fits(&self.planned, peer.id, self.now)
     }
 
-    /// A store without a replica that leads fewer than `least` Regions of the group, and the peer that can move there
-    /// without making the numbers of replicas less even. Otherwise, the leaders would differ by more than one.
+    /// A store without a replica that leads fewer than `least` Regions of the group, and the peer that can
+    /// move there without making the numbers of replicas less even. Otherwise, the leaders would differ by
+    /// more than one.
     fn store_that_lacks_leaders(&self, least: u64) -> Option<(PeerId, StoreId)> {
         let load = |store: &Store| (self.share(store.meta.id), store.meta.id);
         let mut lacking: Vec<_> =

@@ -51,8 +51,8 @@ pub enum Step {
         /// End of the range before the split.
         end_key: Bytes,
     },
-    /// Merges a Region into its neighbour. Both Regions have an operator with this step, and the one of the target only
-    /// waits.
+    /// Merges a Region into its neighbour. Both Regions have an operator with this step, and the one of the
+    /// target only waits.
     MergeRegion {
         /// The Region that ends.
         source: RegionId,
@@ -68,7 +68,7 @@ pub enum Step {
 /// Time limit of a step that moves no data, in ms: the minimum, and the time per MiB.
 const FAST_MS: u64 = 60_000;
 const FAST_MS_PER_MIB: u64 = 600;
-/// A store takes a merge back when a replica does not answer, and tries again at most this often.
+/// A store takes a merge back when a replica does not respond, and tries again at most this often.
 const MERGE_ATTEMPTS_MAX: u64 = 8;
 /// A merge may take this many times as long as other steps that move no data.
 const MERGE_FACTOR: u64 = 10;
@@ -100,7 +100,8 @@ impl Step {
                     && promote.iter().all(|p| role_of(meta, p) == Some(PeerRole::Voter))
                     && demote.iter().all(|p| matches!(role_of(meta, p), Some(PeerRole::Learner) | None))
             }
-            // A store may split at only some of the keys. The command is repeated until no key is left inside the range.
+            // A store may split at only some of the keys. The command is repeated until no key is left inside
+            // the range.
             Step::SplitRegion { policy: SplitPolicy::UseKey, .. } => self.keys_left(meta) == 0,
             Step::SplitRegion {
                 policy: SplitPolicy::Scan | SplitPolicy::Approximate,
@@ -155,8 +156,8 @@ impl Step {
         }
     }
 
-    /// Checks whether the Region's current state makes the step impossible. An error ends the operator, and the
-    /// checkers examine the Region again.
+    /// Checks whether the Region's current state makes the step impossible. An error ends the operator, and
+    /// the checkers examine the Region again.
     pub fn check(&self, region: &RegionView) -> Result<(), StepBlock> {
         let meta = &region.meta;
         match self {
@@ -198,8 +199,8 @@ impl Step {
         }
     }
 
-    /// The command for the leader. None when the step only has to wait. The command of a merge contains the target, which
-    /// the operator adds.
+    /// The command for the leader. None when the step only has to wait. The command of a merge contains the
+    /// target, which the operator adds.
     #[must_use]
     pub fn action(&self, region: &RegionView) -> Option<Action> {
         let meta = &region.meta;
@@ -228,8 +229,8 @@ impl Step {
         }
     }
 
-    /// Time limit of the step for a Region of this size, in ms. In a split at many keys, the limit starts again after
-    /// each partial split.
+    /// Time limit of the step for a Region of this size, in ms. In a split at many keys, the limit starts
+    /// again after each partial split.
     #[must_use]
     pub fn limit_ms(&self, size_mib: u64) -> u64 {
         let fast = FAST_MS.max(FAST_MS_PER_MIB.saturating_mul(size_mib));
@@ -276,7 +277,8 @@ impl Step {
         }
     }
 
-    /// The peers that must work for the step to succeed: those that are added, promoted, switched or become leader.
+    /// The peers that must work for the step to succeed: those that are added, promoted, switched or become
+    /// leader.
     #[must_use]
     pub fn relies_on(&self) -> &[Peer] {
         match self {
@@ -292,8 +294,8 @@ impl Step {
         }
     }
 
-    /// Gives the peers the roles that they have after this step. A removed peer stays in the list as a learner, and a
-    /// step that is already done changes nothing.
+    /// Gives the peers the roles that they have after this step. A removed peer stays in the list as a
+    /// learner, and a step that is already done changes nothing.
     pub(crate) fn change_roles(&self, peers: &mut Vec<Peer>) {
         let mut set = |changed: &[Peer], role: PeerRole| {
             for peer in changed {

@@ -1,5 +1,5 @@
-//! Decides whether the replicas of a Region are where its placement rules require. Users wait for this before they shut
-//! down a data centre, so every constraint counts, but the health of the replicas does not.
+//! Decides whether the replicas of a Region are where its placement rules require. Users wait for this before
+//! they shut down a data centre, so every constraint counts, but the health of the replicas does not.
 
 use super::{PeerFit, Place, Placement};
 use crate::index::{RegionRef, StoreSlot};
@@ -7,8 +7,8 @@ use crate::model::PeerRole;
 use crate::operator::TargetRole;
 
 impl Placement {
-    /// True when each place of the rules has a peer in the right role on an allowed store, the Region has no other
-    /// peer, the right peer leads, and no other rules apply to a part of the Region.
+    /// True when each place of the rules has a peer in the right role on an allowed store, the Region has no
+    /// other peer, the right peer leads, and no other rules apply to a part of the Region.
     pub(crate) fn is_followed_by(&self, region: &RegionRef<'_>) -> bool {
         let written = self.rules.written();
         if self.rules.are_written() && written.crosses(&region.start_key(), &region.end_key()) {

@@ -47,8 +47,8 @@ pub struct PeerFit {
     pub peer: Peer,
     /// How the peer counts for the rules.
     pub place: Place,
-    /// The rule whose place the peer fills, or will fill: its index in the Region's rule list. None when it fills none,
-    /// and during a joint state.
+    /// The rule whose place the peer fills, or will fill: its index in the Region's rule list. None when it
+    /// fills none, and during a joint state.
     pub rule: Option<usize>,
     pub health: PeerHealth,
     /// Why the peer has to become a witness, or to stop being one. None when it stays as it is.
@@ -72,7 +72,8 @@ pub enum Place {
     Demoting,
     /// A learner during a joint state. It is checked again afterwards.
     Undecided,
-    /// A learner on a store that is reserved by a label. Without placement rules, the planner leaves it there.
+    /// A learner on a store that is reserved by a label. Without placement rules, the planner leaves it
+    /// there.
     KeptApart,
     /// It is removed without a replacement.
     Surplus(Surplus),
@@ -101,8 +102,8 @@ pub struct Voters {
     pub count: usize,
     /// Voters among them that are not lost.
     pub living: usize,
-    /// Peers with a vote in either half that are neither lost nor far behind, and no witnesses. Each of them has the newest
-    /// data.
+    /// Peers with a vote in either half that are neither lost nor far behind, and no witnesses. Each of them
+    /// has the newest data.
     pub healthy: usize,
     /// True when a majority is alive. In a joint state, this must be true for both halves.
     pub has_majority: bool,
@@ -116,12 +117,12 @@ pub(crate) struct PeerOnStore {
     pub status: StoreStatus,
 }
 
-/// Computes the fit of a Region from its rules, its peers and their stores. `under_way` are the steps of its operator. If
-/// there are too many voters, those that the operator removes become surplus first, because the load of their stores no
-/// longer includes them.
+/// Computes the fit of a Region from its rules, its peers and their stores. `under_way` are the steps of its
+/// operator. If there are too many voters, those that the operator removes become surplus first, because the
+/// load of their stores no longer includes them.
 ///
-/// Among all ways to fill the places, it prefers those that leave fewer places empty. Then healthy peers come before
-/// others, and peers in free locations before those that share one.
+/// Among all ways to fill the places, it prefers those that leave fewer places empty. Then healthy peers come
+/// before others, and peers in free locations before those that share one.
 pub(crate) fn fit(
     region: &Reported<'_>,
     list: &ResolvedList,
@@ -209,7 +210,8 @@ impl RegionFit {
         Voters { count, living, healthy, has_majority }
     }
 
-    /// True when a voter is missing, or is lost and due to be replaced. One whose store may be restarting does not count.
+    /// True when a voter is missing, or is lost and due to be replaced. One whose store may be restarting
+    /// does not count.
     pub(crate) fn has_lost_voter(&self) -> bool {
         let is_gone = |p: &&PeerFit| p.must_go.is_some() && p.health.state().is_lost();
         self.peers.iter().filter(|p| p.peer.role != PeerRole::Learner && !is_gone(p)).count() < self.wanted
@@ -247,9 +249,9 @@ impl RegionFit {
 }
 
 impl PeerFit {
-    /// Sorts surplus voters. The highest value is removed first, by these criteria in order: the peer is down, its
-    /// store sends no heartbeats, the peer does not work, its store is being removed, the peer is not the leader, its
-    /// store is the fullest.
+    /// Sorts surplus voters. The highest value is removed first, by these criteria in order: the peer is
+    /// down, its store sends no heartbeats, the peer does not work, its store is being removed, the peer is
+    /// not the leader, its store is the fullest.
     pub(crate) fn dispensable(&self) -> impl Ord + use<> {
         (self.weakness(), self.spare())
     }

@@ -1,8 +1,10 @@
-//! Checks whether a Region satisfies its placement rules. Without rules, there is one that follows from `max-replicas`.
+//! Checks whether a Region satisfies its placement rules. Without rules, there is one that follows from
+//! `max-replicas`.
 //!
-//! [`fit::fit`] is the only function that decides this. The planner calls it with its own stores. All other code that
-//! shows Regions uses a [`Placement`], a copy of the rules and the stores, and gets the same [`RegionFit`].
-//! [`all_voters_stay`] only skips it for the usual healthy Region. Debug builds check that both agree.
+//! [`fit::fit`] is the only function that decides this. The planner calls it with its own stores. All other
+//! code that shows Regions uses a [`Placement`], a copy of the rules and the stores, and gets the same
+//! [`RegionFit`]. [`all_voters_stay`] only skips it for the usual healthy Region. Debug builds check that
+//! both agree.
 
 mod compliance;
 mod fit;
@@ -38,12 +40,13 @@ use peer::NOT_YET_KNOWN;
 pub(crate) struct RepairTimes {
     /// A peer without contact for this long is replaced.
     pub max_store_down_time_ms: u64,
-    /// Time since this planner started. It does not know which learners the previous planner created, so it gives each
-    /// of them time to catch up.
+    /// Time since this planner started. It does not know which learners the previous planner created, so it
+    /// gives each of them time to catch up.
     pub planner_age_ms: u64,
 }
 
-/// The rules and the stores at one moment. With it, readers on other threads compute the same fits as the planner.
+/// The rules and the stores at one moment. With it, readers on other threads compute the same fits as the
+/// planner.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct Placement {
     rules: Arc<ResolvedRules>,
@@ -52,13 +55,14 @@ pub struct Placement {
     confirmed_down: Arc<BTreeSet<PeerId>>,
     /// Indexed by the store numbers of the index.
     stores: Vec<StoreStatus>,
-    /// The answer of [`StoreStatus::keeps_voters`] for each store. Same indexes.
+    /// The response of [`StoreStatus::keeps_voters`] for each store. Same indexes.
     keeps_voters: Vec<bool>,
     /// The zones of each rule list, indexed by `ListNo`.
     zones: Vec<Zones>,
 }
 
-/// Equal placements give the same result for each Region. The times in them change with each heartbeat and are ignored.
+/// Equal placements give the same result for each Region. The times in them change with each heartbeat and
+/// are ignored.
 impl PartialEq for Placement {
     fn eq(&self, other: &Self) -> bool {
         self.rules == other.rules && self.has_same_stores(other)
@@ -77,8 +81,8 @@ impl Placement {
         Placement { rules, times, confirmed_down, keeps_voters, stores, zones }
     }
 
-    /// The key ranges, in key order, outside of which each Region has the same result as with `old`. None if any Region
-    /// may have another one.
+    /// The key ranges, in key order, outside of which each Region has the same result as with `old`. None if
+    /// any Region may have another one.
     pub(crate) fn changed_since(&self, old: &Placement) -> Option<Vec<KeyRange>> {
         self.rules.reassigned_since(&old.rules).filter(|_| self.has_same_stores(old))
     }
@@ -94,7 +98,8 @@ impl Placement {
         self.stores.get(usize::from(slot.0)).copied().unwrap_or(NOT_YET_KNOWN)
     }
 
-    /// The fit of a Region with this rule list. None when a quick check shows that the Region satisfies its rules.
+    /// The fit of a Region with this rule list. None when a quick check shows that the Region satisfies its
+    /// rules.
     pub(crate) fn fit_if_unhealthy(
         &self,
         region: &RegionRef<'_>,
@@ -167,8 +172,8 @@ impl Placement {
     }
 }
 
-/// A quick check that only reads the stores of the voters. It is enough for most Regions. `voters` are all peers of the
-/// Region, and `keeps_voters` returns [`StoreStatus::keeps_voters`] for a store.
+/// A quick check that only reads the stores of the voters. It is enough for most Regions. `voters` are all
+/// peers of the Region, and `keeps_voters` returns [`StoreStatus::keeps_voters`] for a store.
 pub(crate) fn all_voters_stay(
     voters: &[StoreSlot],
     list: &ResolvedList,

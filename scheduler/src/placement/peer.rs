@@ -15,7 +15,8 @@ pub struct StoreStatus {
     pub health: StoreHealth,
     /// Time of the last heartbeat. Without one, the time when the planner began to wait for it.
     pub silent_since: Time,
-    /// True when the last heartbeat is known. Otherwise, the store has been silent at least since `silent_since`.
+    /// True when the last heartbeat is known. Otherwise, the store has been silent at least since
+    /// `silent_since`.
     pub is_on_record: bool,
     /// When the store's process restarted, if it did so since the planner started.
     pub restarted_at: Option<Time>,
@@ -23,10 +24,11 @@ pub struct StoreStatus {
     pub is_offline: bool,
     /// A user has reserved the store for a stop, so its replicas are not replaced however long it is silent.
     pub is_held: bool,
-    /// A label reserves the store for placement rules that name this label. Learners belong there, and voters do not.
+    /// A label reserves the store for placement rules that name this label. Learners belong there, and voters
+    /// do not.
     pub is_exclusive: bool,
-    /// Size of the store's replicas after all running operators are done, divided by its weight. Among several surplus
-    /// voters, the one on the fullest store is removed.
+    /// Size of the store's replicas after all running operators are done, divided by its weight. Among
+    /// several surplus voters, the one on the fullest store is removed.
     pub load: u64,
 }
 
@@ -48,14 +50,15 @@ impl StoreStatus {
         keeps_voters(self.health, self.is_offline)
     }
 
-    /// When the Regions of this store lost their leaders: at its restart, or at its last heartbeat if it is silent.
+    /// When the Regions of this store lost their leaders: at its restart, or at its last heartbeat if it is
+    /// silent.
     #[must_use]
     pub fn leaders_lost_at(&self) -> Option<Time> {
         if self.health.problem().is_some() { Some(self.silent_since) } else { self.restarted_at }
     }
 }
 
-/// Answers [`StoreStatus::keeps_voters`] without the cost of a whole status.
+/// Responds [`StoreStatus::keeps_voters`] without the cost of a whole status.
 pub(crate) fn keeps_voters(health: StoreHealth, is_offline: bool) -> bool {
     health.problem().is_none() && !is_offline
 }
@@ -64,7 +67,8 @@ pub(crate) fn keeps_voters(health: StoreHealth, is_offline: bool) -> bool {
 pub(crate) struct Reported<'a> {
     pub leader: PeerId,
     pub down: &'a [DownPeer],
-    /// The peers of all Regions whose reported down time the planner has confirmed itself. Only the fit fills it in.
+    /// The peers of all Regions whose reported down time the planner has confirmed itself. Only the fit fills
+    /// it in.
     pub confirmed_down: &'a BTreeSet<PeerId>,
     pub pending: &'a [PeerId],
     pub size_mib: u64,
@@ -198,7 +202,8 @@ impl PeerHealth {
 
     /// Why the peer has to leave. None when it stays.
     pub(super) fn must_go(&self, times: &RepairTimes) -> Option<Cause> {
-        // A new leader can report a healthy peer as down for hours, so the reported time does not count alone.
+        // A new leader can report a healthy peer as down for hours, so the reported time does not count
+        // alone.
         let is_confirmed =
             self.is_confirmed_down || self.store.health.problem_of_missed() == Some(StoreProblem::Down);
         let is_long = |down_s: u64| down_s.saturating_mul(1_000) >= times.max_store_down_time_ms;

@@ -1,5 +1,5 @@
-//! Decides what becomes of each peer once the peers are assigned to rules: whether it stays, is replaced or removed, and
-//! which learners become voters.
+//! Decides what becomes of each peer once the peers are assigned to rules: whether it stays, is replaced or
+//! removed, and which learners become voters.
 
 use smallvec::SmallVec;
 
@@ -75,7 +75,8 @@ impl RuleMatcher<'_> {
         }
     }
 
-    /// A rule that needs a voter on the store of this learner. Preferably one for which no other learner is prepared.
+    /// A rule that needs a voter on the store of this learner. Preferably one for which no other learner is
+    /// prepared.
     fn voters_rule(&self, peers: &[PeerFit], at: usize, empty: &[usize]) -> Option<usize> {
         let needs = |nth: &usize| {
             let rule = &self.list.rules[*nth];
@@ -105,8 +106,8 @@ impl RuleMatcher<'_> {
         self.list.copies.is_some() && of.peer.is_witness
     }
 
-    /// True when the isolation level of the rule allows another replica on the store of this peer. With `replaces`, the
-    /// peer takes the place of the voter that has to leave, so that one does not count.
+    /// True when the isolation level of the rule allows another replica on the store of this peer. With
+    /// `replaces`, the peer takes the place of the voter that has to leave, so that one does not count.
     fn is_isolated(&self, rule: &ResolvedRule, peers: &[PeerFit], at: usize, replaces: bool) -> bool {
         let Some(store) = self.slots[at].filter(|_| rule.isolation_levels > 0) else { return true };
         let is_near = |other: StoreSlot| other != store && rule.shared(store, other) >= rule.isolation_levels;

@@ -1,8 +1,9 @@
 //! Assigns the peers of a Region to its placement rules. The module `places` then decides which peers stay.
 //!
-//! This is maximum bipartite matching with augmenting paths (Kuhn's algorithm), in which a rule has as many places as it
-//! asks for replicas. A peer that has a place keeps one, although it may move to another rule. So the peers are matched in
-//! order of importance, and those that are left over are the ones that the Region can best do without.
+//! This is maximum bipartite matching with augmenting paths (Kuhn's algorithm), in which a rule has as many
+//! places as it asks for replicas. A peer that has a place keeps one, although it may move to another rule.
+//! So the peers are matched in order of importance, and those that are left over are the ones that the Region
+//! can best do without.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -14,8 +15,8 @@ use crate::model::PeerRole;
 use crate::operator::{Step, TargetRole};
 use crate::rules::{ResolvedList, ResolvedRule};
 
-/// Maximum number of exchanges of peers between rules. Each leaves fewer peers in shared locations, so more are hardly ever
-/// needed.
+/// Maximum number of exchanges of peers between rules. Each leaves fewer peers in shared locations, so more
+/// are hardly ever needed.
 const EXCHANGES_MAX: usize = 64;
 
 /// One value per rule.
@@ -81,7 +82,8 @@ impl<'a> RuleMatcher<'a> {
         fit.classify_witnesses();
     }
 
-    /// Assigns the peers of one role to rules for this role. If there are too few places, the least needed peers get none.
+    /// Assigns the peers of one role to rules for this role. If there are too few places, the least needed
+    /// peers get none.
     fn match_role(&mut self, peers: &mut [PeerFit], role: PeerRole) {
         let waiting: Waiting = (0..peers.len())
             .filter(|at| peers[*at].peer.role == role && !self.is_set_apart(&peers[*at]))
@@ -94,7 +96,8 @@ impl<'a> RuleMatcher<'a> {
         }
         let votes = role == PeerRole::Voter;
         if self.list.copies.is_some() {
-            // Peers that stay come first. Among them, those come first that need no switch to or from a witness.
+            // Peers that stay come first. Among them, those come first that need no switch to or from a
+            // witness.
             let (staying, leaving) = waiting.iter().copied().partition(|at| peers[*at].must_go.is_none());
             self.match_with_witnesses(peers, staying, votes);
             self.match_with_witnesses(peers, leaving, votes);
@@ -125,7 +128,8 @@ impl<'a> RuleMatcher<'a> {
         }
     }
 
-    /// True for a learner that fills no learner's place. An operator promotes it, or a label reserves its store.
+    /// True for a learner that fills no learner's place. An operator promotes it, or a label reserves its
+    /// store.
     fn is_set_apart(&self, peer: &PeerFit) -> bool {
         peer.peer.role == PeerRole::Learner
             && (self.list.is_configured || self.under_way.iter().any(|step| step.promotes(peer.peer.id)))
@@ -143,8 +147,8 @@ impl<'a> RuleMatcher<'a> {
         smallvec![false; self.free.len()]
     }
 
-    /// Searches depth first for an augmenting path: finds a place for the peer, and moves other peers to other rules if
-    /// necessary. Each rule is tried once.
+    /// Searches depth first for an augmenting path: finds a place for the peer, and moves other peers to
+    /// other rules if necessary. Each rule is tried once.
     pub(super) fn augment(
         &mut self,
         peers: &mut [PeerFit],
@@ -159,7 +163,8 @@ impl<'a> RuleMatcher<'a> {
                 && list.keeps(rule, store)
                 && (!matches_witnesses || rule.is_witness == is_witness)
         };
-        // A peer that makes room could have to become a witness, or to stop being one. So a free place comes first.
+        // A peer that makes room could have to become a witness, or to stop being one. So a free place comes
+        // first.
         if list.copies.is_some() && !matches_witnesses {
             let is_free = |nth: &usize| !tried[*nth] && self.free[*nth] > 0 && accepts(&list.rules[*nth]);
             if let Some(nth) = (0..self.free.len()).find(is_free) {
@@ -207,7 +212,8 @@ impl<'a> RuleMatcher<'a> {
         if uses_witnesses && peers[at].peer.is_witness {
             return;
         }
-        // Another peer may have to switch to or from a witness only if that frees the leader from a witness's place.
+        // Another peer may have to switch to or from a witness only if that frees the leader from a witness's
+        // place.
         self.matches_witnesses = uses_witnesses && !self.list.rules[old].is_witness;
         'roles: for role in [TargetRole::Leader, TargetRole::Voter] {
             for (nth, rule) in self.list.rules.iter().enumerate() {
@@ -220,8 +226,9 @@ impl<'a> RuleMatcher<'a> {
         self.matches_witnesses = false;
     }
 
-    /// If a place for the leader is empty, moves a peer that could lead there from another rule. So when rules compete for a
-    /// store, the rule that decides about the leader gets it, and a follower is missing instead.
+    /// If a place for the leader is empty, moves a peer that could lead there from another rule. So when
+    /// rules compete for a store, the rule that decides about the leader gets it, and a follower is missing
+    /// instead.
     fn match_next_leader(&mut self, peers: &mut [PeerFit]) {
         let list = self.list;
         for role in [TargetRole::Leader, TargetRole::Voter] {
@@ -260,8 +267,9 @@ impl<'a> RuleMatcher<'a> {
         is_done
     }
 
-    /// Exchanges peers between rules with different location labels while this leaves fewer of them in shared locations.
-    /// Otherwise, a move that changes the assignment could make replicas share a location that did not before.
+    /// Exchanges peers between rules with different location labels while this leaves fewer of them in shared
+    /// locations. Otherwise, a move that changes the assignment could make replicas share a location that did
+    /// not before.
     fn spread(&self, peers: &mut [PeerFit]) {
         for _ in 0..EXCHANGES_MAX {
             let pairs = (0..peers.len()).flat_map(|one| (0..one).map(move |other| (one, other)));

@@ -14,8 +14,8 @@ use crate::rules::{ResolvedList, ResolvedRule, RuleName};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shortage {
     pub rule: RuleName,
-    /// Other rules of the same Regions that compete for the stores of `rule`, because a store holds only one replica of a
-    /// Region. Both numbers include these rules.
+    /// Other rules of the same Regions that compete for the stores of `rule`, because a store holds only one
+    /// replica of a Region. Both numbers include these rules.
     pub rivals: Vec<RuleName>,
     /// Matching stores in service. With `isolation_level`, their different locations.
     pub stores: usize,
@@ -80,8 +80,8 @@ impl Placement {
         short.into_iter().map(Shortage::into_refusal).collect()
     }
 
-    /// A refusal for the rule of this key that lacks most stores. Only rules for voters count. None when they all have
-    /// enough stores.
+    /// A refusal for the rule of this key that lacks most stores. Only rules for voters count. None when they
+    /// all have enough stores.
     pub(crate) fn short_rule_at(&self, key: &[u8]) -> Option<Refusal> {
         let name = |nth| self.written_rules().name_at(key, nth);
         let short = self.shortages(self.rules.list_at(key), ResolvedRule::votes, name);
@@ -96,11 +96,12 @@ impl Placement {
         self.rules.all().iter().map(is_short).collect()
     }
 
-    /// The rule for voters that too few stores would match if this store were removed. None when enough would be left, or
-    /// when the store holds no voters anyway.
+    /// The rule for voters that too few stores would match if this store were removed. None when enough would
+    /// be left, or when the store holds no voters anyway.
     ///
-    /// Disconnected stores count, because most of them are back before a removal ends. As in tikv/pd, rules for learners
-    /// do not count: the store keeps their replicas until another store can take them, or until the rule is removed.
+    /// Disconnected stores count, because most of them are back before a removal ends. As in tikv/pd, rules
+    /// for learners do not count: the store keeps their replicas until another store can take them, or until
+    /// the rule is removed.
     pub(crate) fn too_few_stores_without(&self, without: StoreSlot) -> Option<Shortage> {
         let is_there = |s: &StoreStatus| {
             matches!(s.health.problem(), None | Some(StoreProblem::Disconnected)) && !s.is_offline
@@ -116,7 +117,8 @@ impl Placement {
             .max_by_key(Shortage::lacking)
     }
 
-    /// The shortages among those rules of a list that `counts` accepts. `name` returns the name of the rule at an index.
+    /// The shortages among those rules of a list that `counts` accepts. `name` returns the name of the rule
+    /// at an index.
     fn shortages(
         &self,
         list: &ResolvedList,
@@ -159,8 +161,8 @@ fn isolated_locations(rule: &ResolvedRule, stores: &[StoreSlot]) -> Option<usize
     Some(locations.len().max(1))
 }
 
-/// Gives each replica of the rules a store of its own, and returns the first rule for which none is left. `allowed` has the
-/// stores of each rule, and none for a rule that does not count.
+/// Gives each replica of the rules a store of its own, and returns the first rule for which none is left.
+/// `allowed` has the stores of each rule, and none for a rule that does not count.
 fn competition(
     list: &ResolvedList,
     allowed: &[Vec<StoreSlot>],
@@ -183,8 +185,8 @@ fn competition(
     None
 }
 
-/// Finds one more store for a rule. If necessary, other rules move to other stores. `holders` has the rule of each store
-/// that is in use, by the number of the store.
+/// Finds one more store for a rule. If necessary, other rules move to other stores. `holders` has the rule of
+/// each store that is in use, by the number of the store.
 fn assign(
     rule: usize,
     allowed: &[Vec<StoreSlot>],

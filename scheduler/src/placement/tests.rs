@@ -11,8 +11,9 @@ use crate::{Config, Planner, RegionReport};
 
 const NOW: Time = Time(3_600_000);
 
-/// Creates Region 1 with one peer per word, each on its own store. `v` is a voter and `l` a learner. The next character
-/// shows a store that is disconnected (`?`), down (`!`) or offline (`-`). Without it, the store is connected.
+/// Creates Region 1 with one peer per word, each on its own store. `v` is a voter and `l` a learner. The next
+/// character shows a store that is disconnected (`?`), down (`!`) or offline (`-`). Without it, the store is
+/// connected.
 fn planner(peers: &str, halt_scheduling: bool) -> (Planner, RegionView) {
     let mut planner = Planner::new(Config { halt_scheduling, ..Config::default() }, 7, Time(0));
     let mut placed = Vec::new();

@@ -1,5 +1,5 @@
-//! Judges the witnesses of a Region. A witness votes and keeps the log, but stores no data. A *copy* is a voter that stores
-//! the data.
+//! Judges the witnesses of a Region. A witness votes and keeps the log, but stores no data. A *copy* is a
+//! voter that stores the data.
 
 use super::fit::{PeerFit, Place, RegionFit};
 use crate::model::{Peer, PeerRole};
@@ -12,7 +12,7 @@ impl RegionFit {
         self.copies.is_some() && peer.is_witness
     }
 
-    /// True when the leader has no data, so that it can neither answer reads nor send snapshots.
+    /// True when the leader has no data, so that it can neither respond to reads nor send snapshots.
     pub(crate) fn is_led_by_witness(&self) -> bool {
         self.peers.iter().any(|p| p.health.leads && p.peer.is_witness)
     }
@@ -22,8 +22,8 @@ impl RegionFit {
         self.peers.iter().filter(|p| self.is_copy(p) && p.health.works() != Some(false))
     }
 
-    /// Number of copies that the rules ask for, and that are missing or lost. Pending ones count as there, because a new leader
-    /// reports all other peers as pending.
+    /// Number of copies that the rules ask for, and that are missing or lost. Pending ones count as there,
+    /// because a new leader reports all other peers as pending.
     pub(crate) fn lacking_copies(&self) -> usize {
         let living = self.peers.iter().filter(|p| self.is_copy(p) && !p.health.state().is_lost());
         self.copies.map_or(0, |wanted| wanted.saturating_sub(living.count()))
@@ -51,10 +51,11 @@ impl RegionFit {
             };
         }
         let Some(wanted) = self.copies else { return };
-        // A copy that is down is replaced only after `max-store-down-time`. Meanwhile, a witness gets the data. Copies that
-        // are only behind count, so that no further witness gets it while the first one catches up.
-        // TiKV's witness accepts no entries until it has the snapshot, so writes that need its vote pause meanwhile. That
-        // is the price for not leaving the data on a single store for half an hour.
+        // A copy that is down is replaced only after `max-store-down-time`. Meanwhile, a witness gets the
+        // data. Copies that are only behind count, so that no further witness gets it while the first one
+        // catches up. TiKV's witness accepts no entries until it has the snapshot, so writes that need its
+        // vote pause meanwhile. That is the price for not leaving the data on a single store for half an
+        // hour.
         let copies = || self.peers.iter().filter(|of| self.is_copy(of));
         // A new leader can report a healthy peer as down, so the store must be silent, too.
         let down = copies().filter(|of| of.health.down_s.is_some() && of.health.is_silent()).count();

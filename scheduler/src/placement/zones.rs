@@ -1,4 +1,5 @@
-//! Finds Regions that have more voters in one zone than necessary. A zone is a value of the first location label.
+//! Finds Regions that have more voters in one zone than necessary. A zone is a value of the first location
+//! label.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ pub(crate) struct Zones {
 }
 
 impl Zones {
-    /// `stores` has the zone of each store, and whether the store can take replicas. An empty name is no zone.
+    /// `stores` has the zone of each store, and whether the store can take replicas. An empty name is no
+    /// zone.
     pub fn new(stores: &[(&str, bool)]) -> Zones {
         let names: BTreeSet<&str> =
             stores.iter().map(|(name, _)| *name).filter(|name| !name.is_empty()).collect();

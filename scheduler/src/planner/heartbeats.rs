@@ -8,7 +8,8 @@ use crate::model::{NodeState, RegionReport, Time};
 use crate::refusal::Refusal;
 use crate::region_index;
 
-/// The counters of this many heartbeats are loaded before the first one is handled, so that their cache misses overlap.
+/// The counters of this many heartbeats are loaded before the first one is handled, so that their cache
+/// misses overlap.
 const BATCH: usize = 32;
 
 impl Planner {
@@ -20,8 +21,8 @@ impl Planner {
         taken
     }
 
-    /// Handles many Region heartbeats in order. This is the hot path: a heartbeat that changes only counters allocates
-    /// no memory and reads no page. Returns the index and reason of each refused heartbeat.
+    /// Handles many Region heartbeats in order. This is the hot path: a heartbeat that changes only counters
+    /// allocates no memory and reads no page. Returns the index and reason of each refused heartbeat.
     pub fn handle_region_heartbeats(&mut self, now: Time, reports: &[RegionReport]) -> Vec<(usize, Refusal)> {
         let mut refused = Vec::new();
         for (batch, reports) in reports.chunks(BATCH).enumerate() {

@@ -1,5 +1,6 @@
-//! The planner's interface: events go in, effects come out, and queries change nothing. The work is done elsewhere:
-//! `cluster/` knows the cluster, `operator/` runs operators, and `checker/` and `schedulers/` create them.
+//! The planner's interface: events go in, effects come out, and queries change nothing. The work is done
+//! elsewhere: `cluster/` knows the cluster, `operator/` runs operators, and `checker/` and `schedulers/`
+//! create them.
 
 mod drain_progress;
 mod heartbeats;
@@ -38,7 +39,8 @@ const QUIET_TICKS_MIN: usize = 12;
 /// The planner. It is deterministic: the same calls with the same seed give the same effects, byte for byte.
 #[derive(Debug)]
 pub struct Planner {
-    // Only `forecast/` uses these three from outside. It carries out the plans of a copy of the planner in place.
+    // Only `forecast/` uses these three from outside. It carries out the plans of a copy of the planner in
+    // place.
     pub(crate) control: OperatorController,
     pub(crate) sweep: Sweep,
     pub(crate) schedulers: Schedulers,
@@ -54,15 +56,15 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// Creates a planner without Regions. `now` is the time when its member became leader. `seed` only changes the
-    /// order in which equal candidates are tried.
+    /// Creates a planner without Regions. `now` is the time when its member became leader. `seed` only
+    /// changes the order in which equal candidates are tried.
     #[must_use]
     pub fn new(config: Config, seed: u64, now: Time) -> Planner {
         Planner::with_regions(config, seed, now, RegionIndex::default())
     }
 
-    /// Creates a planner with the Regions that its member already knows. It relies on them, because an idle Region may
-    /// send no heartbeat for hours.
+    /// Creates a planner with the Regions that its member already knows. It relies on them, because an idle
+    /// Region may send no heartbeat for hours.
     #[must_use]
     pub fn with_regions(config: Config, seed: u64, now: Time, regions: RegionIndex) -> Planner {
         let mut sweep = Sweep::default();
@@ -82,8 +84,8 @@ impl Planner {
         }
     }
 
-    /// Makes this planner watch a cluster that another PD schedules. It explains and forecasts as usual, but starts no
-    /// operator and removes no store.
+    /// Makes this planner watch a cluster that another PD schedules. It explains and forecasts as usual, but
+    /// starts no operator and removes no store.
     pub fn become_shadow(&mut self) {
         self.control.is_shadow = true;
     }
@@ -107,7 +109,8 @@ impl Planner {
         self.control.cluster.index.reader()
     }
 
-    /// Applies a new configuration. With `halt_scheduling`, no new operators start, and running ones continue.
+    /// Applies a new configuration. With `halt_scheduling`, no new operators start, and running ones
+    /// continue.
     pub fn handle_config(&mut self, now: Time, config: Config) {
         let cluster = &mut self.control.cluster;
         let rule_changed = config.max_replicas != cluster.config.max_replicas
@@ -119,13 +122,14 @@ impl Planner {
         self.replan(now);
     }
 
-    /// Handles the start of a job of `balance-range-scheduler` that an earlier planner began, so that its timeout counts from
-    /// then. The configuration must already have the job.
+    /// Handles the start of a job of `balance-range-scheduler` that an earlier planner began, so that its
+    /// timeout counts from then. The configuration must already have the job.
     pub fn handle_recorded_job(&mut self, now: Time, job: u64, began: Time) {
         self.schedulers.resume_job(job, began.min(now));
     }
 
-    /// Adds IDs to the pool. `Effect::NeedIds` requests them, and `Refusal::IdsLacking` shows that they are missing.
+    /// Adds IDs to the pool. `Effect::NeedIds` requests them, and `Refusal::IdsLacking` shows that they are
+    /// missing.
     pub fn handle_ids(&mut self, now: Time, ids: IdRange) {
         self.control.ids.add(ids);
         self.periodic_work_at = now;
@@ -142,7 +146,8 @@ impl Planner {
         self.highest_id
     }
 
-    /// Lets the next heartbeat for any keys of this Region replace it, even if that has an older epoch or term.
+    /// Lets the next heartbeat for any keys of this Region replace it, even if that has an older epoch or
+    /// term.
     pub fn doubt_region(&mut self, region: RegionId) {
         self.control.cluster.index.doubt(region);
     }
@@ -178,8 +183,8 @@ impl Planner {
         self.report_slow_stores();
     }
 
-    /// True if nothing can be repaired or balanced now. `quiet_ticks` is the number of calls of `tick` since the last
-    /// operator has started.
+    /// True if nothing can be repaired or balanced now. `quiet_ticks` is the number of calls of `tick` since
+    /// the last operator has started.
     pub(crate) fn has_tried_all(&self, quiet_ticks: usize, now: Time) -> bool {
         quiet_ticks >= QUIET_TICKS_MIN
             && quiet_ticks * REPAIRS_PER_PERIOD >= self.control.cluster.unhealthy.len()
@@ -196,7 +201,8 @@ impl Planner {
         }
     }
 
-    /// Queued scatters would take all room in the store limits, so they wait while the balance of load needs it.
+    /// Queued scatters would take all room in the store limits, so they wait while the balance of load needs
+    /// it.
     fn scatter_next(&mut self, now: Time, count: usize) {
         scatter_next(&mut self.control, now, if self.schedulers.load_awaits_limits() { 0 } else { count });
     }

@@ -31,7 +31,8 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    /// The position of the widest label at which all these stores are apart. The number of labels if there is none.
+    /// The position of the widest label at which all these stores are apart. The number of labels if there is
+    /// none.
     pub fn level(&self, stores: impl Iterator<Item = StoreId>) -> usize {
         if self.labels.is_empty() {
             return 0;

@@ -99,8 +99,8 @@ impl Planner {
         names.map(move |name| (name.as_str(), cluster.range_state(name, now)))
     }
 
-    /// The stores that must lose their leaders, with the schedulers that move them away. A store with a slow network is
-    /// in [`Planner::network_slow_store`] instead.
+    /// The stores that must lose their leaders, with the schedulers that move them away. A store with a slow
+    /// network is in [`Planner::network_slow_store`] instead.
     pub fn evicted_stores(&self) -> impl Iterator<Item = (SchedulerName, StoreId)> {
         evictions_by_own_state(&self.control.cluster)
             .into_iter()
@@ -147,14 +147,16 @@ impl Planner {
         Location::isolation_score(&locations.iter().collect::<Vec<_>>())
     }
 
-    /// The rule for voters that too few stores would match if this store were removed. None when enough would be left.
+    /// The rule for voters that too few stores would match if this store were removed. None when enough would
+    /// be left.
     #[must_use]
     pub fn too_few_stores_without(&self, now: Time, store: StoreId) -> Option<Shortage> {
         let cluster = &self.control.cluster;
         cluster.placement(now).too_few_stores_without(cluster.index.slot_of(store)?)
     }
 
-    /// A copy of the rule and the stores. Readers use it to check Regions without calling the planner for each.
+    /// A copy of the rule and the stores. Readers use it to check Regions without calling the planner for
+    /// each.
     #[must_use]
     pub fn placement(&self, now: Time) -> Placement {
         self.control.cluster.placement(now)
@@ -172,7 +174,8 @@ impl Planner {
         explain::explain_region(&self.control, now, region)
     }
 
-    /// Why a small Region merges with none of its neighbours. Empty when it can merge, is not small or has no neighbour.
+    /// Why a small Region merges with none of its neighbours. Empty when it can merge, is not small or has no
+    /// neighbour.
     #[must_use]
     pub fn merge_obstacles(&self, now: Time, region: RegionId) -> Vec<MergeObstacle> {
         self.schedulers.merge_obstacles(&self.control, now, region)
@@ -200,9 +203,9 @@ impl Planner {
         explain::explain_store(&self.control, &self.schedulers, now, store)
     }
 
-    /// Checks whether the store would get a replica of the Region now, and lists all reasons against it. None when the
-    /// store is unknown. The error is `UnknownRegion` when the index does not have the Region. It checks all stores at
-    /// most three times.
+    /// Checks whether the store would get a replica of the Region now, and lists all reasons against it. None
+    /// when the store is unknown. The error is `UnknownRegion` when the index does not have the Region. It
+    /// checks all stores at most three times.
     pub fn why_not_store(
         &self,
         now: Time,
@@ -241,12 +244,14 @@ impl Planner {
         explain::drain_of(&self.control, now, store)
     }
 
-    /// The mean loads of the stores, for reads and for writes, ordered by ID. A store without a report is left out.
+    /// The mean loads of the stores, for reads and for writes, ordered by ID. A store without a report is
+    /// left out.
     pub fn store_loads(&self) -> impl Iterator<Item = (StoreId, Load, Load)> + '_ {
         self.control.cluster.heat.totals()
     }
 
-    /// The hot Regions of a store: at most 64 with the most reads or writes. The one with the most bytes comes first.
+    /// The hot Regions of a store: at most 64 with the most reads or writes. The one with the most bytes
+    /// comes first.
     #[must_use]
     pub fn hot_peers(&self, store: StoreId, kind: LoadKind) -> Vec<HotPeer> {
         let cluster = &self.control.cluster;

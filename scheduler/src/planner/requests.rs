@@ -7,11 +7,12 @@ use crate::model::{OperatorId, PeerId, RegionEpoch, RegionId, Time};
 use crate::operator::{OperatorController, OperatorRequest, start_or_queue};
 use crate::refusal::Refusal;
 
-/// Maximum number of new Regions per split request. TiKV asks for one per key of its client, and BR sends up to 10,240 keys.
+/// Maximum number of new Regions per split request. TiKV asks for one per key of its client, and BR sends up
+/// to 10,240 keys.
 const SPLIT_COUNT_MAX: u64 = 65_536;
 
-/// A Region on the stores of its affinity group may split only at this multiple of the size up to which such Regions
-/// merge. Otherwise, splits would undo the merges.
+/// A Region on the stores of its affinity group may split only at this multiple of the size up to which such
+/// Regions merge. Otherwise, splits would undo the merges.
 const GROUP_SPLIT_FACTOR: u64 = 4;
 /// A margin in KiB that is added to the merge size before it is multiplied by [`GROUP_SPLIT_FACTOR`].
 const GROUP_SPLIT_KIB: u64 = 10 << 10;
@@ -34,8 +35,9 @@ pub struct SplitIds {
 impl Planner {
     /// Allocates the IDs for `count` new Regions when a leader wants to split its Region.
     ///
-    /// The split is refused when scheduling is halted, splits are off, the Region is unknown, its epoch is stale, or
-    /// `count` is too large. On `IdsLacking`, reserve more IDs, pass them to `handle_ids` and try again.
+    /// The split is refused when scheduling is halted, splits are off, the Region is unknown, its epoch is
+    /// stale, or `count` is too large. On `IdsLacking`, reserve more IDs, pass them to `handle_ids` and try
+    /// again.
     pub fn handle_split_request(
         &mut self,
         now: Time,
@@ -51,8 +53,8 @@ impl Planner {
         grant
     }
 
-    /// Checks whether a store may split the Region because of its size or load. The error is `LabelForbids` if its affinity
-    /// group merges such Regions.
+    /// Checks whether a store may split the Region because of its size or load. The error is `LabelForbids`
+    /// if its affinity group merges such Regions.
     pub fn check_own_split(&self, region: RegionId) -> Result<(), Refusal> {
         let cluster = &self.control.cluster;
         let merge_kib = cluster.config.max_affinity_merge_region_kib;
@@ -64,8 +66,8 @@ impl Planner {
         cluster.check_affinity(region, &cluster.index.range(slot))
     }
 
-    /// Starts an operator that a user requests. It starts at once or is refused. If it is refused, nothing has changed,
-    /// except that `Refusal::ScatterQueued` promises to start it later.
+    /// Starts an operator that a user requests. It starts at once or is refused. If it is refused, nothing
+    /// has changed, except that `Refusal::ScatterQueued` promises to start it later.
     pub fn add_operator(&mut self, now: Time, request: OperatorRequest) -> Result<OperatorId, Refusal> {
         let started = start_or_queue(&mut self.control, now, &request);
         if let Err(refusal) = &started {
@@ -74,8 +76,8 @@ impl Planner {
         started
     }
 
-    /// Cancels the Region's operator or queued scatter. Completed steps are not undone, and the checkers examine the Region
-    /// again. The error is `Refusal::NoOperator`.
+    /// Cancels the Region's operator or queued scatter. Completed steps are not undone, and the checkers
+    /// examine the Region again. The error is `Refusal::NoOperator`.
     pub fn cancel_operator(&mut self, now: Time, region: RegionId) -> Result<(), Refusal> {
         let was_queued = self.control.cluster.scattered.queue.remove(region, now);
         self.control.cancel(now, region).or_else(|refusal| if was_queued { Ok(()) } else { Err(refusal) })
@@ -99,8 +101,8 @@ impl Planner {
         self.periodic_work_at = now;
     }
 
-    /// Pauses a scheduler for `for_ms`. 0 ends the pause. Running operators continue. The pause ends with this planner,
-    /// so a new leader does not know it.
+    /// Pauses a scheduler for `for_ms`. 0 ends the pause. Running operators continue. The pause ends with
+    /// this planner, so a new leader does not know it.
     pub fn pause_scheduler(&mut self, now: Time, scheduler: SchedulerName, for_ms: u64) {
         self.control.cluster.pauses.pause_scheduler(scheduler, now, for_ms);
         self.replan(now);
@@ -112,7 +114,8 @@ impl Planner {
         self.periodic_work_at = now;
     }
 
-    /// Pauses a checker for `for_ms`. 0 ends the pause. Running operators continue. The pause ends with this planner.
+    /// Pauses a checker for `for_ms`. 0 ends the pause. Running operators continue. The pause ends with this
+    /// planner.
     pub fn pause_checker(&mut self, now: Time, checker: CheckerName, for_ms: u64) {
         self.control.cluster.pauses.pause_checker(checker, now, for_ms);
         self.periodic_work_at = now;

@@ -12,8 +12,8 @@ use crate::refusal::Refusal;
 use crate::rules::{PlacementRule, PlacementRules, RegionLabels, RuleError};
 
 impl Planner {
-    /// Replaces all placement rules. Regions that do not satisfy the new rules are repaired within the usual limits.
-    /// Running operators continue unless they would break the new rules. With the default value, the
+    /// Replaces all placement rules. Regions that do not satisfy the new rules are repaired within the usual
+    /// limits. Running operators continue unless they would break the new rules. With the default value, the
     /// rule that follows from the configuration applies again.
     ///
     /// Register the stores first. Otherwise, the rules are resolved again for each store.
@@ -25,9 +25,9 @@ impl Planner {
         }
     }
 
-    /// Replaces all label rules. Regions are split where the labels begin and end. The balance leaves Regions with the
-    /// label `schedule=deny` alone, and Regions of an affinity group move to its stores. The caller leaves out labels whose
-    /// time is over.
+    /// Replaces all label rules. Regions are split where the labels begin and end. The balance leaves Regions
+    /// with the label `schedule=deny` alone, and Regions of an affinity group move to its stores. The caller
+    /// leaves out labels whose time is over.
     pub fn handle_labels(&mut self, now: Time, labels: Arc<RegionLabels>) {
         let cluster = &mut self.control.cluster;
         if *cluster.labels == *labels {
@@ -52,9 +52,9 @@ impl Planner {
         &self.control.cluster.labels
     }
 
-    /// Checks a rule that a user sets, as tikv/pd does: some store must match its constraints, and it must not
-    /// ask for too many witnesses. Fewer matching stores than replicas are accepted. [`Planner::short_rules`]
-    /// names such rules.
+    /// Checks a rule that a user sets, as tikv/pd does: some store must match its constraints, and it must
+    /// not ask for too many witnesses. Fewer matching stores than replicas are accepted.
+    /// [`Planner::short_rules`] names such rules.
     pub fn check_rule(&self, rule: &PlacementRule) -> Result<(), RuleError> {
         let cluster = &self.control.cluster;
         rule.check_witnesses(cluster.config.max_replicas)?;
@@ -63,7 +63,8 @@ impl Planner {
         if is_matched { Ok(()) } else { Err(RuleError::NoStore(rule.name())) }
     }
 
-    /// The rules that the stores in service cannot satisfy, alone or together. Each text names the labels that a new store needs.
+    /// The rules that the stores in service cannot satisfy, alone or together. Each text names the labels
+    /// that a new store needs.
     #[must_use]
     pub fn short_rules(&self, now: Time) -> Vec<Refusal> {
         self.placement(now).short_rules()

@@ -20,13 +20,14 @@ use crate::refusal::Refusal;
 const TOMBSTONE_AGAIN_MS: u64 = 10_000;
 
 impl Planner {
-    /// Handles the recorded state of a store: new, changed or removed. The error is `Refusal::Full` when the index has
-    /// no number left for a new store.
+    /// Handles the recorded state of a store: new, changed or removed. The error is `Refusal::Full` when the
+    /// index has no number left for a new store.
     pub fn handle_store_meta(&mut self, now: Time, meta: StoreMeta) -> Result<(), Refusal> {
         self.handle_store_metas(now, [meta]).pop().map_or(Ok(()), |(_, refusal)| Err(refusal))
     }
 
-    /// Like [`Planner::handle_store_meta`] for many stores, but resolves the rules only once. Returns the rejected stores.
+    /// Like [`Planner::handle_store_meta`] for many stores, but resolves the rules only once. Returns the
+    /// rejected stores.
     pub fn handle_store_metas(
         &mut self,
         now: Time,
@@ -93,9 +94,9 @@ impl Planner {
         Ok(())
     }
 
-    /// Sets the time of the store's last heartbeat before this planner started. Until the store sends a heartbeat to
-    /// this planner, it counts as silent since then. The record may be older than the real heartbeat by
-    /// [`RECORD_MS_MAX`](crate::RECORD_MS_MAX). The error is `Refusal::UnknownStore`.
+    /// Sets the time of the store's last heartbeat before this planner started. Until the store sends a
+    /// heartbeat to this planner, it counts as silent since then. The record may be older than the real
+    /// heartbeat by [`RECORD_MS_MAX`](crate::RECORD_MS_MAX). The error is `Refusal::UnknownStore`.
     pub fn handle_recorded_heartbeat(&mut self, now: Time, store: StoreId, at: Time) -> Result<(), Refusal> {
         let known = self.control.cluster.stores.get_mut(store).ok_or(Refusal::UnknownStore(store))?;
         // The time was recorded with another member's clock, so it may lie in the future.
@@ -103,8 +104,8 @@ impl Planner {
         Ok(())
     }
 
-    /// Sets whether other processes can reach the store at its address. A store that cannot be reached gets no replicas
-    /// and no leaders. The error is `Refusal::UnknownStore`.
+    /// Sets whether other processes can reach the store at its address. A store that cannot be reached gets
+    /// no replicas and no leaders. The error is `Refusal::UnknownStore`.
     pub fn handle_store_reach(&mut self, now: Time, store: StoreId, is_reached: bool) -> Result<(), Refusal> {
         let known = self.control.cluster.stores.get_mut(store).ok_or(Refusal::UnknownStore(store))?;
         if std::mem::replace(&mut known.is_unreached, !is_reached) == is_reached {
@@ -113,8 +114,8 @@ impl Planner {
         Ok(())
     }
 
-    /// Replaces the holds. Until the given time, a store loses its leaders, gets no replicas, and keeps those that it has
-    /// even if it is silent. No operator then makes a Region depend on it for its majority.
+    /// Replaces the holds. Until the given time, a store loses its leaders, gets no replicas, and keeps those
+    /// that it has even if it is silent. No operator then makes a Region depend on it for its majority.
     pub fn handle_holds(&mut self, now: Time, holds: &BTreeMap<StoreId, Time>) {
         for store in self.control.cluster.stores.iter_mut() {
             store.held_until = holds.get(&store.meta.id).copied().filter(|until| now < *until);
@@ -122,8 +123,8 @@ impl Planner {
         self.replan(now);
     }
 
-    /// Handles one store heartbeat. The error is `Refusal::UnknownStore`, or `Refusal::StoreLeaves` for a removed
-    /// store.
+    /// Handles one store heartbeat. The error is `Refusal::UnknownStore`, or `Refusal::StoreLeaves` for a
+    /// removed store.
     pub fn handle_store_heartbeat(&mut self, now: Time, stats: StoreStats) -> Result<(), Refusal> {
         let config = &self.control.cluster.config;
         let Some(store) = self.control.cluster.stores.get_mut(stats.store) else {
@@ -157,8 +158,8 @@ impl Planner {
             store.stream = Stream::Unknown;
         }
         if !was_connected || stops {
-            // The store may take replicas for which there was no target before, or waits until its leaders have moved
-            // away.
+            // The store may take replicas for which there was no target before, or waits until its leaders
+            // have moved away.
             self.periodic_work_at = now;
         }
         let cluster = &mut self.control.cluster;
@@ -167,8 +168,8 @@ impl Planner {
         Ok(())
     }
 
-    /// Returns the hanging stores to name in the response to a heartbeat of `receiver`. The receiver then wakes the Regions
-    /// that it shares with them, so that these elect new leaders.
+    /// Returns the hanging stores to name in the response to a heartbeat of `receiver`. The receiver then
+    /// wakes the Regions that it shares with them, so that these elect new leaders.
     pub fn take_hanging_stores(&mut self, now: Time, receiver: StoreId) -> Vec<StoreId> {
         self.control.cluster.hanging.tell(receiver, now)
     }
@@ -216,8 +217,8 @@ impl Planner {
         Ok(())
     }
 
-    /// Handles the scores that a store reports with each heartbeat for its connections to other stores, from 1 to 100. A missing
-    /// score counts as 1, the best one. The error is `Refusal::UnknownStore`.
+    /// Handles the scores that a store reports with each heartbeat for its connections to other stores, from
+    /// 1 to 100. A missing score counts as 1, the best one. The error is `Refusal::UnknownStore`.
     pub fn handle_network_scores(
         &mut self,
         now: Time,
@@ -239,15 +240,16 @@ impl Planner {
         }
     }
 
-    /// Handles a boundary between the buckets of a Region that halves its load. The planner keeps it only for hot Regions,
-    /// and splits them there if they have too much load to be placed well.
+    /// Handles a boundary between the buckets of a Region that halves its load. The planner keeps it only for
+    /// hot Regions, and splits them there if they have too much load to be placed well.
     pub fn handle_split_key(&mut self, _now: Time, region: RegionId, key: Bytes) {
         let cluster = &mut self.control.cluster;
         cluster.heat.set_split_key(region, key, &cluster.index);
     }
 
-    /// Handles the keys and the hot degree of the hottest bucket of a Region. None: no bucket is hotter than the others. The
-    /// planner keeps them only for hot Regions, where `split-bucket-scheduler` splits the bucket off.
+    /// Handles the keys and the hot degree of the hottest bucket of a Region. None: no bucket is hotter than
+    /// the others. The planner keeps them only for hot Regions, where `split-bucket-scheduler` splits the
+    /// bucket off.
     pub fn handle_hot_bucket(&mut self, _now: Time, region: RegionId, bucket: Option<(KeyRange, u64)>) {
         let cluster = &mut self.control.cluster;
         cluster.heat.set_hot_bucket(region, bucket, &cluster.index);
@@ -260,14 +262,16 @@ impl Planner {
         }
     }
 
-    /// The stream of the store has closed. Until its next heartbeat, the store gets no leaders and no replicas.
+    /// The stream of the store has closed. Until its next heartbeat, the store gets no leaders and no
+    /// replicas.
     pub fn handle_stream_closed(&mut self, _now: Time, store: StoreId) {
         if let Some(store) = self.control.cluster.stores.get_mut(store) {
             store.stream = Stream::Closed;
         }
     }
 
-    /// Ends expired holds, queues the Regions of stores that are down now, and reports empty stores that can become tombstones.
+    /// Ends expired holds, queues the Regions of stores that are down now, and reports empty stores that can
+    /// become tombstones.
     pub(super) fn watch_stores(&mut self, now: Time) {
         let stores = self.control.cluster.stores.iter_mut();
         if stores.filter_map(|store| store.held_until.take_if(|until| *until <= now)).count() > 0 {
@@ -311,8 +315,8 @@ impl Planner {
     }
 }
 
-/// Stores that are being removed and have no replicas left. This is certain only when every key has a Region, because
-/// an unknown Region may have a replica there.
+/// Stores that are being removed and have no replicas left. This is certain only when every key has a Region,
+/// because an unknown Region may have a replica there.
 fn empty_stores(cluster: &Cluster, now: Time) -> impl Iterator<Item = StoreId> + '_ {
     let index = &cluster.index;
     let is_empty = |id: &StoreId| {
@@ -332,7 +336,8 @@ mod tests {
     use crate::region_index::RegionIndex;
     use crate::survey::Unconfirmed;
 
-    /// A power cut can leave a member with an old file of Regions, in which a draining store has no replicas yet.
+    /// A power cut can leave a member with an old file of Regions, in which a draining store has no replicas
+    /// yet.
     #[test]
     fn a_new_leader_with_old_regions_does_not_remove_a_store_that_it_has_not_heard_from() {
         let mut regions = RegionIndex::default();

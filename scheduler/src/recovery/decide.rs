@@ -17,7 +17,8 @@ pub(super) enum Decision {
 }
 
 impl Recovery {
-    /// Leaders that were just forced demote the lost voters first, because the next plan ends their leadership.
+    /// Leaders that were just forced demote the lost voters first, because the next plan ends their
+    /// leadership.
     pub(super) fn decide(&self) -> Result<Decision, RecoveryError> {
         let newest = Newest::of(&self.reports).without(|region| self.has_only_witnesses(region));
         let demotes = self.demote(&newest);
@@ -47,7 +48,8 @@ impl Recovery {
         self.request.stores.get(&store).is_some_and(|can_lead| *can_lead)
     }
 
-    /// Whether only witnesses survive to lead the Region. They could never serve it or send its data, so its keys are lost.
+    /// Whether only witnesses survive to lead the Region. They could never serve it or send its data, so its
+    /// keys are lost.
     fn has_only_witnesses(&self, region: &RegionMeta) -> bool {
         let mut survivors = region.peers.iter().filter(|peer| self.can_lead(peer.store)).peekable();
         survivors.peek().is_some() && survivors.all(|peer| peer.is_witness)
@@ -66,7 +68,8 @@ impl Recovery {
         self.lost_voters(region).next().is_some() && !region.has_majority(votes)
     }
 
-    /// Whether the Region cannot elect a leader although it has lost no store: too many voters have lost entries.
+    /// Whether the Region cannot elect a leader although it has lost no store: too many voters have lost
+    /// entries.
     fn is_damaged(&self, region: &RegionMeta, newest: &Newest<'_>) -> bool {
         let votes = |peer: &Peer| !newest.has_lost_entries(region.id, peer.store);
         self.lost_voters(region).next().is_none() && !region.has_majority(votes)
@@ -86,16 +89,17 @@ impl Recovery {
         plans
     }
 
-    /// The learners whose stores survive but no longer have the replica, such as a TiFlash learner that had the newest
-    /// log. A store never creates a destroyed peer again, so the Region has to remove it before it can get a new one there.
+    /// The learners whose stores survive but no longer have the replica, such as a TiFlash learner that had
+    /// the newest log. A store never creates a destroyed peer again, so the Region has to remove it before it
+    /// can get a new one there.
     fn destroyed_learners(&self, region: &RegionMeta, newest: &Newest<'_>) -> Vec<Peer> {
         let learners = region.peers.iter().filter(|peer| peer.role == PeerRole::Learner);
         let is_gone = |peer: &&Peer| self.survives(peer.store) && !newest.has_replica(region.id, peer.store);
         learners.filter(is_gone).copied().collect()
     }
 
-    /// The voters without which the replica on `leader` leads. All of them must be demoted, because they may lack what the
-    /// others have committed without them.
+    /// The voters without which the replica on `leader` leads. All of them must be demoted, because they may
+    /// lack what the others have committed without them.
     fn ignored_voters(&self, region: &RegionMeta, leader: StoreId, newest: &Newest<'_>) -> Vec<Peer> {
         let plan = self.records.last().and_then(|record| record.plans.get(&leader));
         let is_ignored = |store: StoreId| match plan.and_then(|plan| plan.force.as_ref()) {
@@ -213,8 +217,9 @@ impl Recovery {
     }
 }
 
-/// The stores whose voters do not count while the replica on `leader` leads a damaged Region. Voters that have lost
-/// nothing count. If there is no other, one that has lost entries does, so that two stores have each new write.
+/// The stores whose voters do not count while the replica on `leader` leads a damaged Region. Voters that
+/// have lost nothing count. If there is no other, one that has lost entries does, so that two stores have
+/// each new write.
 ///
 /// Without a list, a store forces no leader. So if all voters count, the list has the leader's own store.
 fn without_damaged(region: &RegionMeta, leader: StoreId, newest: &Newest<'_>) -> Vec<StoreId> {

@@ -1,14 +1,14 @@
 //! Unsafe recovery: makes Regions usable again that have lost the majority of their voters for good.
 //!
-//! It goes in steps. In each step, every store that is left receives a plan, carries it out, and reports the logs of its
-//! replicas. The next step follows from these reports, until nothing is left to do:
+//! It goes in steps. In each step, every store that is left receives a plan, carries it out, and reports the
+//! logs of its replicas. The next step follows from these reports, until nothing is left to do:
 //!
 //! 1. For each Region without a majority, the replica with the newest log leads without the lost voters.
 //! 2. This leader demotes the lost voters. The replicas that are left are a majority then.
 //! 3. For keys that no replica has, a Region without data is created.
 //!
-//! On request, steps 1 and 2 also recover Regions that have lost no store. If so many voters have lost entries that the
-//! others are no majority, those that are not needed count as lost.
+//! On request, steps 1 and 2 also recover Regions that have lost no store. If so many voters have lost
+//! entries that the others are no majority, those that are not needed count as lost.
 //!
 //! This module decides. It does not know how plans reach the stores, nor that scheduling is halted meanwhile.
 
@@ -64,7 +64,8 @@ pub enum RecoveryError {
          you need its data, or start again with disable-paranoid-check, which removes it"
     )]
     OldReplica { store: StoreId, region: RegionId },
-    /// The replica belongs to a Region that works. Once it applies a split, it may bring back the Region that is missing.
+    /// The replica belongs to a Region that works. Once it applies a split, it may bring back the Region that
+    /// is missing.
     #[error(
         "store {store} has not yet applied a change of Region {region}, and may still have keys that would otherwise be lost; start \
          again in a minute"
@@ -87,7 +88,8 @@ pub struct RecoveryRequest {
     pub plan_timeout_ms: u64,
     /// Fail if an old replica has keys that no newer one has. Otherwise, it is removed.
     pub keeps_old_replicas: bool,
-    /// Also recover Regions that have lost no store, but so many entries of their logs that they cannot elect a leader.
+    /// Also recover Regions that have lost no store, but so many entries of their logs that they cannot elect
+    /// a leader.
     pub recovers_damaged: bool,
     /// The Regions of which PD knows no replica on a store that is left, in the order of their keys.
     pub lost: Vec<RegionMeta>,
@@ -164,8 +166,8 @@ impl Recovery {
         lost[first..].iter().take_while(move |region| newest::reaches(created, &region.start_key))
     }
 
-    /// The plan for a store that has sent a heartbeat, with the number of its step. `None` if it has nothing to do, or is
-    /// still carrying it out.
+    /// The plan for a store that has sent a heartbeat, with the number of its step. `None` if it has nothing
+    /// to do, or is still carrying it out.
     pub fn plan_for(&mut self, now: Time, store: StoreId) -> Option<(u64, Arc<StorePlan>)> {
         let waits =
             self.sent.get(&store).is_some_and(|sent| now.ms_since(*sent) < self.request.plan_timeout_ms);
@@ -178,7 +180,8 @@ impl Recovery {
         Some((self.step, plan.cloned().unwrap_or_default()))
     }
 
-    /// Takes the replicas that a store has after it has carried out its plan. Reports of earlier steps have no effect.
+    /// Takes the replicas that a store has after it has carried out its plan. Reports of earlier steps have
+    /// no effect.
     pub fn handle_report(&mut self, now: Time, store: StoreId, step: u64, replicas: Vec<ReplicaReport>) {
         if !self.is_running() || step != self.step || !self.request.stores.contains_key(&store) {
             return;

@@ -11,8 +11,8 @@ use crate::model::{RegionId, RegionMeta, StoreId};
 
 pub(super) struct Newest<'a> {
     replicas: BTreeMap<RegionId, Vec<(StoreId, &'a ReplicaReport)>>,
-    /// By start key. They never overlap: a Region with a lower version than its neighbour does not know a split or merge
-    /// yet, and is left out.
+    /// By start key. They never overlap: a Region with a lower version than its neighbour does not know a
+    /// split or merge yet, and is left out.
     regions: BTreeMap<Bytes, &'a RegionMeta>,
 }
 
@@ -50,10 +50,11 @@ impl<'a> Newest<'a> {
         self.regions.values().copied()
     }
 
-    /// The replica with the newest log. Among equal ones, a voter comes first, and a witness last. A witness with a newer
-    /// log must lead, because it would not vote for the others.
+    /// The replica with the newest log. Among equal ones, a voter comes first, and a witness last. A witness
+    /// with a newer log must lead, because it would not vote for the others.
     ///
-    /// A replica that the Region has removed does not count. Its term can be the highest, because it campaigns in vain.
+    /// A replica that the Region has removed does not count. Its term can be the highest, because it
+    /// campaigns in vain.
     pub fn best_of(&self, region: &RegionMeta) -> Option<(StoreId, &'a ReplicaReport)> {
         let of_region = self.replicas.get(&region.id)?.iter().copied();
         let members = of_region
@@ -110,8 +111,8 @@ impl<'a> Newest<'a> {
         holes
     }
 
-    /// The replicas that have keys of these holes. They are older than the Regions around the holes, are incomplete, or
-    /// belong to a Region without a full replica.
+    /// The replicas that have keys of these holes. They are older than the Regions around the holes, are
+    /// incomplete, or belong to a Region without a full replica.
     pub fn old_replicas(&self, holes: &[KeyRange]) -> Vec<(StoreId, &'a ReplicaReport)> {
         let is_old = |region: &RegionMeta| {
             let is_before = |hole: &KeyRange| !hole.end_key.is_empty() && hole.end_key <= region.start_key;

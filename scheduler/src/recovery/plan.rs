@@ -23,11 +23,11 @@ pub struct ReplicaReport {
     pub leads_without_majority: bool,
     /// Its log has a merge that it has not applied yet.
     pub has_commit_merge: bool,
-    /// It has lost entries. So it votes only for a replica that leads without the lost voters, or is one. TiKV never
-    /// reports this.
+    /// It has lost entries. So it votes only for a replica that leads without the lost voters, or is one.
+    /// TiKV never reports this.
     pub lost_entries: bool,
-    /// It cannot end the installation of a snapshot, so it never leads. Its data or the snapshot may be all that is left of
-    /// its keys. TiKV never reports this.
+    /// It cannot end the installation of a snapshot, so it never leads. Its data or the snapshot may be all
+    /// that is left of its keys. TiKV never reports this.
     pub is_incomplete: bool,
 }
 
@@ -66,6 +66,7 @@ pub struct ForceLeaders {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Demotion {
     pub region: RegionMeta,
-    /// The lost voters, followed by learners that were destroyed. TiKV v8.5 removes those learners, and v7.5 ignores them.
+    /// The lost voters, followed by learners that were destroyed. TiKV v8.5 removes those learners, and v7.5
+    /// ignores them.
     pub lost: Vec<Peer>,
 }

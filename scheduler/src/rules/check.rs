@@ -54,16 +54,16 @@ impl PlacementRule {
 }
 
 impl KeyRange {
-    /// Checks that both keys are encoded as TiDB does it. tikv/pd requires this of the keys in rules when `key-type` is
-    /// `table` or `txn`. The error is the wrong key, with its name.
+    /// Checks that both keys are encoded as TiDB does it. tikv/pd requires this of the keys in rules when
+    /// `key-type` is `table` or `txn`. The error is the wrong key, with its name.
     pub fn check_encoding(&self) -> Result<(), (&'static str, &Bytes)> {
         let keys = [("start_key", &self.start_key), ("end_key", &self.end_key)];
         keys.into_iter().find(|(_, key)| !key.is_empty() && !is_encoded(key)).map_or(Ok(()), Err)
     }
 }
 
-/// True when the key starts with groups of 8 bytes, each with a marker. The last marker says how many bytes of its group
-/// are padding, and these are zero.
+/// True when the key starts with groups of 8 bytes, each with a marker. The last marker says how many bytes
+/// of its group are padding, and these are zero.
 fn is_encoded(key: &[u8]) -> bool {
     for group in key.chunks(GROUP + 1) {
         let Some((marker, bytes)) = group.split_last().filter(|_| group.len() == GROUP + 1) else {

@@ -14,18 +14,19 @@ use super::{ListNo, PlacementRule, RuleContent, RuleError, RuleGroup, RuleName, 
 use crate::config::KeyRange;
 use crate::operator::TargetRole;
 
-/// If more segments than this have changed, all keys count as changed. The planner's thread must not compare them all.
+/// If more segments than this have changed, all keys count as changed. The planner's thread must not compare
+/// them all.
 const COMPARED_MAX: usize = 1_024;
 
-/// All placement rules of a cluster. Without rules, which is the default, the planner uses the rule that follows from
-/// `max-replicas`, `location-labels` and `isolation-level`. A copy is cheap.
+/// All placement rules of a cluster. Without rules, which is the default, the planner uses the rule that
+/// follows from `max-replicas`, `location-labels` and `isolation-level`. A copy is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct PlacementRules {
     rules: OrdMap<RuleName, Arc<RankedRule>>,
     /// Only groups with an index or an override.
     groups: OrdMap<String, RuleGroup>,
-    /// tikv/pd accepts rules that begin after the first key, and then leaves the Regions before them alone. Here, those
-    /// have the configured rule.
+    /// tikv/pd accepts rules that begin after the first key, and then leaves the Regions before them alone.
+    /// Here, those have the configured rule.
     segments: Segments<Arc<RankedRule>, ListId>,
     lists: RuleLists,
 }
@@ -74,10 +75,12 @@ impl PartialEq for PlacementRules {
 impl Eq for PlacementRules {}
 
 impl PlacementRules {
-    /// Compiles rules. `groups` may lack groups with index 0 that override nothing, and may have groups without rules.
+    /// Compiles rules. `groups` may lack groups with index 0 that override nothing, and may have groups
+    /// without rules.
     ///
     /// tikv/pd refuses the same rules. A rule that a user sets must also pass
-    /// [`Planner::check_rule`](crate::Planner::check_rule) and, for the keys of TiDB, [`KeyRange::check_encoding`].
+    /// [`Planner::check_rule`](crate::Planner::check_rule) and, for the keys of TiDB,
+    /// [`KeyRange::check_encoding`].
     pub fn new(rules: Vec<PlacementRule>, groups: Vec<RuleGroup>) -> Result<PlacementRules, RuleError> {
         PlacementRules::default().changed(RulesChange { deleted: Vec::new(), set: rules, groups })
     }
@@ -170,8 +173,8 @@ impl PlacementRules {
         self.rules.is_empty()
     }
 
-    /// The rules that apply to a key range, after overrides. None when the range has several rule lists, so that a Region
-    /// with this range has to be split first.
+    /// The rules that apply to a key range, after overrides. None when the range has several rule lists, so
+    /// that a Region with this range has to be split first.
     #[must_use]
     pub fn applied_to(&self, start_key: &[u8], end_key: &[u8]) -> Option<Vec<&PlacementRule>> {
         (!self.crosses(start_key, end_key)).then(|| self.applied_at(start_key).collect())
@@ -187,8 +190,9 @@ impl PlacementRules {
         keys.take_while(move |key| end_key.is_empty() || key.as_ref() < end_key)
     }
 
-    /// The key ranges whose Regions must be checked after these rules have replaced `old`, in key order: their rule list
-    /// has changed, or they must be split. A range that ends at its start key stands for the Region with that key.
+    /// The key ranges whose Regions must be checked after these rules have replaced `old`, in key order:
+    /// their rule list has changed, or they must be split. A range that ends at its start key stands for the
+    /// Region with that key.
     pub(crate) fn changed_since(&self, old: &PlacementRules) -> Vec<KeyRange> {
         let differing = differences(old.segments.by_start(), self.segments.by_start());
         let mut changed: Vec<KeyRange> = Vec::new();
@@ -221,8 +225,8 @@ impl PlacementRules {
         self.split_keys(start_key, end_key).next().is_some()
     }
 
-    /// The rule lists after the configured one, in the order of their numbers. The names are those in the first segment with
-    /// the list.
+    /// The rule lists after the configured one, in the order of their numbers. The names are those in the
+    /// first segment with the list.
     pub(crate) fn lists(&self) -> impl Iterator<Item = Vec<(RuleName, &RuleContent)>> {
         let named = |(key, content): (&Bytes, _)| {
             self.applied_at(key).map(PlacementRule::name).zip(<[_]>::iter(content)).collect()

@@ -84,8 +84,8 @@ impl fmt::Display for LabelConstraint {
     }
 }
 
-/// The first label that reserves a store for rules that name this label. No rule can claim a compute node, because TiDB's
-/// `engine notIn tiflash` names the label without meaning such a node.
+/// The first label that reserves a store for rules that name this label. No rule can claim a compute node,
+/// because TiDB's `engine notIn tiflash` names the label without meaning such a node.
 pub(crate) fn exclusive_label<'a>(
     labels: &'a [StoreLabel],
     constraints: &[LabelConstraint],

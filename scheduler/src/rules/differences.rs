@@ -3,8 +3,8 @@
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
-/// The keys whose values differ, in ascending order, each with its old and its new value. If one map is an edited copy of
-/// the other, the time depends only on the number of edits.
+/// The keys whose values differ, in ascending order, each with its old and its new value. If one map is an
+/// edited copy of the other, the time depends only on the number of edits.
 pub fn differences<'a, K: Ord, V: PartialEq>(
     old: &'a OrdMap<K, V>,
     new: &'a OrdMap<K, V>,

@@ -1,5 +1,5 @@
-//! Label rules: all Regions in a key range get labels. Other programs set them, and the planner obeys two of them:
-//! `schedule=deny` and `merge_option=deny`. A rule can also name the affinity group of its Regions.
+//! Label rules: all Regions in a key range get labels. Other programs set them, and the planner obeys two of
+//! them: `schedule=deny` and `merge_option=deny`. A rule can also name the affinity group of its Regions.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -16,8 +16,8 @@ use crate::config::KeyRange;
 use crate::model::{RegionId, StoreId};
 use crate::refusal::Refusal;
 
-/// Maximum number of entries in the lists of ranges that contain the same keys. Rules that overlap by the thousand would need
-/// gigabytes.
+/// Maximum number of entries in the lists of ranges that contain the same keys. Rules that overlap by the
+/// thousand would need gigabytes.
 const CONTAINING_MAX: usize = 4_000_000;
 
 const SCHEDULE: &str = "schedule";
@@ -35,13 +35,14 @@ pub struct RegionLabel {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AffinityGroup {
     pub id: String,
-    /// The stores of the voters, with the store of the leader first. Empty until the planner or a user chooses them.
+    /// The stores of the voters, with the store of the leader first. Empty until the planner or a user
+    /// chooses them.
     pub stores: Vec<StoreId>,
 }
 
 impl AffinityGroup {
-    /// True if a Region has its voters on exactly these stores of a group, and its leader on the first one. `voters` has the
-    /// store of each voter, and whether that voter leads.
+    /// True if a Region has its voters on exactly these stores of a group, and its leader on the first one.
+    /// `voters` has the store of each voter, and whether that voter leads.
     #[must_use]
     pub fn is_gathered(stores: &[StoreId], voters: impl Iterator<Item = (StoreId, bool)>) -> bool {
         let mut count = 0;
@@ -54,12 +55,13 @@ impl AffinityGroup {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabelRule {
     pub id: String,
-    /// If several rules have a label with the same key, the rule with the highest index applies. With equal indexes, it is
-    /// the one with the first ID.
+    /// If several rules have a label with the same key, the rule with the highest index applies. With equal
+    /// indexes, it is the one with the first ID.
     pub index: i64,
     pub labels: Vec<RegionLabel>,
     pub ranges: Vec<KeyRange>,
-    /// Regions are split where the ranges begin and end. Otherwise, a Region that is only partly in a range has no label.
+    /// Regions are split where the ranges begin and end. Otherwise, a Region that is only partly in a range
+    /// has no label.
     pub splits: bool,
     /// The group that the Regions belong to.
     pub affinity: Option<AffinityGroup>,
@@ -143,8 +145,8 @@ impl RegionLabels {
         RegionLabels::default().changed(&[], rules)
     }
 
-    /// The labels after deleting the rules with these IDs, and then adding or replacing those in `set`. Only the segments
-    /// that the changed rules cover are compiled again.
+    /// The labels after deleting the rules with these IDs, and then adding or replacing those in `set`. Only
+    /// the segments that the changed rules cover are compiled again.
     pub fn changed(&self, deleted: &[&str], set: Vec<LabelRule>) -> Result<RegionLabels, LabelsOverlap> {
         let mut rules = self.rules.clone();
         for id in deleted {

@@ -1,4 +1,5 @@
-//! The distinct rule lists. Thousands of tables with the same placement policy share one, so the planner resolves it once.
+//! The distinct rule lists. Thousands of tables with the same placement policy share one, so the planner
+//! resolves it once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use imbl::OrdSet;
 use super::{LabelConstraint, PlacementRule};
 use crate::operator::TargetRole;
 
-/// The number of a rule list. Lists are numbered in the order of their first keys, so a change can renumber them.
+/// The number of a rule list. Lists are numbered in the order of their first keys, so a change can renumber
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ListNo(usize);
 

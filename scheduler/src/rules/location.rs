@@ -9,8 +9,8 @@ const LEVELS_MAX: usize = 9;
 /// Bits of a counter of replicas with the same label. A Region has at most 64 replicas.
 const LEVEL_BITS: usize = 7;
 
-/// A store's values of the location labels, from the widest to the narrowest, in lower case. Empty where the store
-/// lacks the label.
+/// A store's values of the location labels, from the widest to the narrowest, in lower case. Empty where the
+/// store lacks the label.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Location(Vec<String>);
 
@@ -42,15 +42,15 @@ impl Location {
         &self.0[..labels.min(self.0.len())]
     }
 
-    /// How many labels the two stores have in common, counted from the widest until the first that differs. A label
-    /// that one of them lacks counts as equal.
+    /// How many labels the two stores have in common, counted from the widest until the first that differs. A
+    /// label that one of them lacks counts as equal.
     pub fn shared_with(&self, other: &Location) -> usize {
         let is_shared = |(a, b): &(&String, &String)| a.is_empty() || b.is_empty() || a == b;
         iter::zip(&self.0, &other.0).take_while(is_shared).count()
     }
 
-    /// How far apart replicas at these locations are, as tikv/pd counts it. Each pair in different locations counts
-    /// 100^n, where n is the number of labels after the first that differs.
+    /// How far apart replicas at these locations are, as tikv/pd counts it. Each pair in different locations
+    /// counts 100^n, where n is the number of labels after the first that differs.
     pub fn isolation_score(all: &[&Location]) -> u64 {
         let of_pair = |one: &Location, other: &Location| {
             let after = one.0.len().checked_sub(one.shared_with(other) + 1)?;
@@ -61,8 +61,8 @@ impl Location {
         pairs.filter_map(|(one, other)| of_pair(one, other)).fold(0, u64::saturating_add)
     }
 
-    /// How crowded this location is when replicas are at `others`. Replicas that share the widest label weigh most,
-    /// then those that also share the next one. Each label has its own counter in the result.
+    /// How crowded this location is when replicas are at `others`. Replicas that share the widest label weigh
+    /// most, then those that also share the next one. Each label has its own counter in the result.
     pub fn crowding<'a>(&self, others: impl Iterator<Item = &'a Location>) -> u64 {
         let of_level = |level: usize| 1 << ((LEVELS_MAX - 1 - level) * LEVEL_BITS);
         others.flat_map(|other| (0..self.shared_with(other).min(LEVELS_MAX)).map(of_level)).sum()

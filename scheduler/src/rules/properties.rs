@@ -1,4 +1,5 @@
-//! Rules that went through random changes give the same answers as rules compiled at once, and as a plain reading of them.
+//! Rules that went through random changes give the same responses as rules compiled at once, and as a plain
+//! reading of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

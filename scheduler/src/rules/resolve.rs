@@ -1,5 +1,5 @@
-//! Resolves rules against the stores: which stores each rule allows, and where they are. The planner recomputes this when
-//! a store joins, and when rules or labels change.
+//! Resolves rules against the stores: which stores each rule allows, and where they are. The planner
+//! recomputes this when a store joins, and when rules or labels change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,8 +44,8 @@ pub(crate) struct ResolvedList {
     pub copies: Option<usize>,
     /// Number of all replicas that the rules ask for.
     pub replicas: usize,
-    /// True for the list that follows from the configuration. It removes no replicas because of the labels of their
-    /// store: a user may have put them there before the label.
+    /// True for the list that follows from the configuration. It removes no replicas because of the labels of
+    /// their store: a user may have put them there before the label.
     pub is_configured: bool,
     /// True when the rules allow some voters and not others to lead.
     pub limits_leaders: bool,
@@ -78,8 +78,8 @@ struct Locations {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct StorePlace {
-    /// The label that reserves the store. Replicas on stores that are reserved differently, such as those of TiKV and
-    /// TiFlash, protect against different failures, so their locations are not compared.
+    /// The label that reserves the store. Replicas on stores that are reserved differently, such as those of
+    /// TiKV and TiFlash, protect against different failures, so their locations are not compared.
     reserved: Option<StoreLabel>,
     location: Location,
 }
@@ -129,8 +129,9 @@ impl ResolvedRules {
         is_same.then(|| ResolvedRules { written: Arc::clone(written), ..self.clone() })
     }
 
-    /// The keys that have another list than in `old`. None if the lists themselves have changed. Their names and their order
-    /// do not count, because both change whenever the first table with a placement policy is dropped.
+    /// The keys that have another list than in `old`. None if the lists themselves have changed. Their names
+    /// and their order do not count, because both change whenever the first table with a placement policy is
+    /// dropped.
     pub fn reassigned_since(&self, old: &ResolvedRules) -> Option<Vec<KeyRange>> {
         let is_same = self.written.uses_configured() == old.written.uses_configured()
             && (Arc::ptr_eq(&self.lists, &old.lists) || self.unnamed_lists() == old.unnamed_lists());
@@ -194,8 +195,8 @@ impl ResolvedRules {
         !self.written.is_empty()
     }
 
-    /// Checks that some rule of the roles allows the store. Otherwise, the error says which label reserves the store, or
-    /// names a rule that does not allow it.
+    /// Checks that some rule of the roles allows the store. Otherwise, the error says which label reserves
+    /// the store, or names a rule that does not allow it.
     pub fn check_store(
         &self,
         (store, slot): (StoreId, Option<StoreSlot>),
@@ -344,8 +345,8 @@ impl ResolvedRule {
         self.place(store).map_or(Location::UNKNOWN, |place| &place.location)
     }
 
-    /// True when replicas of both rules should be in different locations. With different location labels, a move that is
-    /// better for one rule could be worse for the other, and the planning would never end.
+    /// True when replicas of both rules should be in different locations. With different location labels, a
+    /// move that is better for one rule could be worse for the other, and the planning would never end.
     pub fn is_apart_from(&self, other: &ResolvedRule) -> bool {
         Arc::ptr_eq(&self.locations, &other.locations) || self.locations.labels == other.locations.labels
     }

@@ -8,7 +8,8 @@ use super::constraint::{LabelConstraint, matches_all};
 use crate::model::StoreLabel;
 use crate::operator::TargetRole;
 
-/// Asks for `count` replicas of all Regions in a key range, in one role, on the stores that the constraints allow.
+/// Asks for `count` replicas of all Regions in a key range, in one role, on the stores that the constraints
+/// allow.
 ///
 /// The rules of a key apply in the order of group index, group ID, rule index and rule ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,8 +35,8 @@ pub struct PlacementRule {
     pub label_constraints: Vec<LabelConstraint>,
     /// Store labels that separate failure domains, from the widest to the narrowest.
     pub location_labels: Vec<String>,
-    /// A new replica never shares the value of this location label with another replica of its Region. Empty: if no
-    /// other location is left, it may share the location.
+    /// A new replica never shares the value of this location label with another replica of its Region. Empty:
+    /// if no other location is left, it may share the location.
     pub isolation_level: String,
 }
 
@@ -77,8 +78,8 @@ impl PlacementRule {
     }
 }
 
-/// Places all rules of a group before or after those of other groups. A group without a record has index 0 and overrides
-/// nothing.
+/// Places all rules of a group before or after those of other groups. A group without a record has index 0
+/// and overrides nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleGroup {
     pub id: String,

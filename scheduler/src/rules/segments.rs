@@ -1,4 +1,5 @@
-//! Cuts the key space where the key ranges of rules begin and end. A change visits only the segments that its ranges cover.
+//! Cuts the key space where the key ranges of rules begin and end. A change visits only the segments that its
+//! ranges cover.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,8 +41,8 @@ impl<S, V> Default for Segments<S, V> {
 }
 
 impl<S: Span, V: Clone> Segments<S, V> {
-    /// The segments without the spans in `removed`, and with those in `added`. `derive` computes the value of each segment
-    /// that changes.
+    /// The segments without the spans in `removed`, and with those in `added`. `derive` computes the value of
+    /// each segment that changes.
     pub fn changed<E>(
         &self,
         mut removed: Vec<S>,
@@ -110,8 +111,8 @@ impl<S: Span, V: Clone> Segments<S, V> {
     }
 }
 
-/// The keys at which ranges begin or end, in ascending order. Each comes with the indexes of the ranges that contain the
-/// keys from there on.
+/// The keys at which ranges begin or end, in ascending order. Each comes with the indexes of the ranges that
+/// contain the keys from there on.
 fn cuts<'a>(
     ranges: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
 ) -> impl Iterator<Item = (&'a Bytes, Vec<usize>)> {

@@ -19,7 +19,7 @@ impl StoreSet {
     }
 }
 
-/// Collects one answer per store, in the order of their numbers.
+/// Collects one response per store, in the order of their numbers.
 impl FromIterator<bool> for StoreSet {
     fn from_iter<T: IntoIterator<Item = bool>>(stores: T) -> StoreSet {
         let mut words = Vec::new();

@@ -12,8 +12,8 @@ use crate::operator::{Cause, Gain, Measure, OperatorController, OperatorKind};
 
 /// Pause after a search that found no transfer, in ms.
 const PLAN_IDLE_MS: u64 = 2_000;
-/// Pause after a new store, in ms. Stores often start together, and then each gets its share of the leaders at once. Otherwise
-/// some leaders would move twice.
+/// Pause after a new store, in ms. Stores often start together, and then each gets its share of the leaders
+/// at once. Otherwise some leaders would move twice.
 const NEW_STORE_MS: u64 = 1_000;
 
 #[derive(Debug)]
@@ -40,8 +40,8 @@ impl BalanceLeader {
         self.stores_known_at = now.after_ms(NEW_STORE_MS);
     }
 
-    /// Starts leader transfers until the batch or the limit of operators is full, or the leaders are balanced. While
-    /// replicas move, leaders move only where they can stay afterwards.
+    /// Starts leader transfers until the batch or the limit of operators is full, or the leaders are
+    /// balanced. While replicas move, leaders move only where they can stay afterwards.
     pub fn run(
         &mut self,
         control: &mut OperatorController,
@@ -63,7 +63,8 @@ impl BalanceLeader {
             let leaders = if is_moving { regions.planned_leaders(cluster) } else { BTreeMap::new() };
             let planned = Planned { regions: regions.planned(), leaders: &leaders, is_moving, targets };
             let chain = plan_leaders(cluster, &planned, now);
-            // The next search examines other Regions. Otherwise, only the unsuitable ones would be left among them.
+            // The next search examines other Regions. Otherwise, only the unsuitable ones would be left among
+            // them.
             cluster.rotation = cluster.rotation.wrapping_add(1);
             let Some(chain) = chain else {
                 let has_spread = is_quiet && !is_moving && self.spread_table(control, now, targets);
@@ -73,8 +74,8 @@ impl BalanceLeader {
             if !has_room(control, &chain) {
                 return;
             }
-            // A chain changes the number of leaders only at its two ends. The stores between them pass one leadership
-            // on.
+            // A chain changes the number of leaders only at its two ends. The stores between them pass one
+            // leadership on.
             let (Some(first), Some(last)) = (chain.first(), chain.last()) else { return };
             let score = |store| (store, control.cluster.virtual_leaders(store));
             let gain = Gain::of(Measure::Leaders, score(first.from), score(last.to), 1);
@@ -105,7 +106,8 @@ impl BalanceLeader {
     }
 }
 
-/// True if the limit of operators allows these transfers together. More than the limit may start while nothing else runs.
+/// True if the limit of operators allows these transfers together. More than the limit may start while
+/// nothing else runs.
 fn has_room(control: &OperatorController, transfers: &[Transfer]) -> bool {
     let running = control.count(OperatorKind::Leader);
     running == 0 || running + transfers.len() <= control.cluster.config.leader_schedule_limit

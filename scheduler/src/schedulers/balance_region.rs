@@ -1,4 +1,5 @@
-//! Balances sizes, and then spreads skewed tables. It makes a new plan when the previous one is used up, and starts its moves as limits allow.
+//! Balances sizes, and then spreads skewed tables. It makes a new plan when the previous one is used up, and
+//! starts its moves as limits allow.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,8 +16,8 @@ use crate::refusal::Refusal;
 /// Time between two plans in ms, and the longer pause after an empty plan.
 const PLAN_MS: u64 = 1_000;
 const PLAN_IDLE_MS: u64 = 5_000;
-/// A plan that still waits for limits after this time in ms is replaced. Regions grow meanwhile, so its moves could
-/// overshoot.
+/// A plan that still waits for limits after this time in ms is replaced. Regions grow meanwhile, so its moves
+/// could overshoot.
 const PLAN_AGE_MS: u64 = 60_000;
 /// For this time in ms after a plan was made or one of its moves has started, its replicas count as moving.
 const MOVING_MS: u64 = 15_000;
@@ -32,8 +33,8 @@ pub(super) struct BalanceRegion {
     /// Regions that the leader balance must leave alone, because they will move soon.
     planned: BTreeSet<RegionId>,
     planned_at: Time,
-    /// When the current plan was made, or when its last move has started. Moves that had to wait for a store limit do not
-    /// count, because they may take hours.
+    /// When the current plan was made, or when its last move has started. Moves that had to wait for a store
+    /// limit do not count, because they may take hours.
     progress_at: Time,
     /// When the next plan may be made.
     plan_at: Time,
@@ -107,7 +108,8 @@ impl BalanceRegion {
         self.start_moves(control, now, load);
     }
 
-    /// A forecast carries out a whole plan in no time, so sizes and leaders wait until the moves for load, which go first, are done.
+    /// A forecast carries out a whole plan in no time, so sizes and leaders wait until the moves for load,
+    /// which go first, are done.
     pub fn waits_for_load(&self, control: &OperatorController, now: Time, load: &BalanceHotRegion) -> bool {
         self.is_forecast && load.is_deciding(control, now)
     }
@@ -176,7 +178,8 @@ impl BalanceRegion {
                     kept.push_back(next);
                 }
                 Err(refusal @ Refusal::StoreLimit { .. }) => {
-                    // The move may have to wait for minutes. Until then, the leader balance may use the Region.
+                    // The move may have to wait for minutes. Until then, the leader balance may use the
+                    // Region.
                     self.planned.remove(&next.region);
                     control.notes.count(&refusal, now);
                     kept.push_back(next);

@@ -1,4 +1,5 @@
-//! Evens out the numbers of witnesses. They move to stores without a replica of their Region, and stay witnesses.
+//! Evens out the numbers of witnesses. They move to stores without a replica of their Region, and stay
+//! witnesses.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +14,16 @@ use crate::model::{RegionView, StoreId, StoreState, Time};
 use crate::operator::{Cause, OperatorController, OperatorKind};
 use crate::refusal::Refusal;
 
-/// Regions that are examined per run. With a million Regions, each has its turn within about a minute. A store that is tried
-/// as the target of a witness counts like a Region.
+/// Regions that are examined per run. With a million Regions, each has its turn within about a minute. A
+/// store that is tried as the target of a witness counts like a Region.
 const LOOKED_AT_MAX: usize = 8_192;
 /// Stores that are tried as the target of a witness.
 const TARGETS_MAX: usize = 64;
 /// Pause after the witnesses were moved, or were found to be balanced, in ms.
 const IDLE_MS: u64 = 30_000;
 
-/// Witnesses are rare, so no heartbeat pays for them. The scheduler counts them in one pass over all Regions, and moves them in
-/// the next one.
+/// Witnesses are rare, so no heartbeat pays for them. The scheduler counts them in one pass over all Regions,
+/// and moves them in the next one.
 #[derive(Debug, Default)]
 pub(super) struct BalanceWitness {
     /// Where the next run continues.
@@ -99,8 +100,9 @@ impl BalanceWitness {
         self.counts.get(&store).copied().unwrap_or_default()
     }
 
-    /// Moves the witness of a Region off this store if another one has at least two fewer. Returns the number of stores that
-    /// were tried. The error says that no operator can start now: `OperatorLimit` or `IdsLacking`.
+    /// Moves the witness of a Region off this store if another one has at least two fewer. Returns the number
+    /// of stores that were tried. The error says that no operator can start now: `OperatorLimit` or
+    /// `IdsLacking`.
     fn relieve(
         &mut self,
         control: &mut OperatorController,

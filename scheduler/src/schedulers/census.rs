@@ -13,8 +13,8 @@ const REGIONS_PER_RUN: usize = 8_192;
 /// Pause after a pass over all Regions in ms, and the number of Regions that add 1 ms to it.
 const PAUSE_MS: u64 = 10_000;
 const REGIONS_PER_PAUSE_MS: u64 = 4;
-/// A table is large from this many Regions on. In a very large cluster it needs more, so that the number of tables times that
-/// of the stores stays below the second number.
+/// A table is large from this many Regions on. In a very large cluster it needs more, so that the number of
+/// tables times that of the stores stays below the second number.
 const LARGE_REGIONS_MIN: usize = 16;
 const COUNTS_MAX: usize = 1 << 20;
 

@@ -1,5 +1,5 @@
-//! Moves leaders off stores that must not have any: those that users name, those with a label that rejects leaders, those
-//! that are slow, and those that are on hold or about to stop.
+//! Moves leaders off stores that must not have any: those that users name, those with a label that rejects
+//! leaders, those that are slow, and those that are on hold or about to stop.
 
 use crate::cluster::{Cluster, NetworkSlowStore, SchedulerName, choose_leader};
 use crate::config::KeyRange;
@@ -58,9 +58,9 @@ pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
     }
 }
 
-/// True when the scheduler may start one more transfer. As many leaders move at a time as `leader-schedule-limit` or the
-/// scheduler's batch says, whichever is higher. tikv/pd checks the limit only before each batch, so people raise the batch
-/// to speed up an eviction alone.
+/// True when the scheduler may start one more transfer. As many leaders move at a time as
+/// `leader-schedule-limit` or the scheduler's batch says, whichever is higher. tikv/pd checks the limit only
+/// before each batch, so people raise the batch to speed up an eviction alone.
 fn has_place(control: &OperatorController, scheduler: SchedulerName) -> bool {
     let settings = &control.cluster.config.scheduler_settings;
     let batch = match scheduler {

@@ -1,5 +1,6 @@
-//! Moves the Regions of affinity groups to the stores of their group. A group without stores gets those of its first healthy
-//! Region, and so does a group whose stores are lost or no longer satisfy the placement rules.
+//! Moves the Regions of affinity groups to the stores of their group. A group without stores gets those of
+//! its first healthy Region, and so does a group whose stores are lost or no longer satisfy the placement
+//! rules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -139,8 +140,8 @@ impl GatherGroups {
 }
 
 impl GroupPass {
-    /// Moves a Region to the stores of its group if it is not there. The error says that no operator can start now:
-    /// `Halted`, `OperatorLimit` or `IdsLacking`.
+    /// Moves a Region to the stores of its group if it is not there. The error says that no operator can
+    /// start now: `Halted`, `OperatorLimit` or `IdsLacking`.
     fn examine(
         &mut self,
         control: &mut OperatorController,
@@ -193,8 +194,8 @@ impl GroupPass {
     }
 }
 
-/// Starts an operator that moves the voters of a Region to exactly these stores, and its leader to the first one. Learners stay
-/// where they are. The placement rules must be satisfied afterwards.
+/// Starts an operator that moves the voters of a Region to exactly these stores, and its leader to the first
+/// one. Learners stay where they are. The placement rules must be satisfied afterwards.
 fn gather(
     control: &mut OperatorController,
     now: Time,

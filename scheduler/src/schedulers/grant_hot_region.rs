@@ -1,5 +1,5 @@
-//! Moves hot Regions to the stores that a user names, and their leaders to the first of these. `balance-hot-region-scheduler`
-//! does not plan meanwhile.
+//! Moves hot Regions to the stores that a user names, and their leaders to the first of these.
+//! `balance-hot-region-scheduler` does not plan meanwhile.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +47,8 @@ fn hot_regions(cluster: &Cluster) -> BTreeSet<RegionId> {
     cluster.stores.iter().flat_map(|store| of_store(store.meta.id)).collect()
 }
 
-/// First the replicas move to the named stores, then the leadership. Learners stay, because they serve other purposes.
+/// First the replicas move to the named stores, then the leadership. Learners stay, because they serve other
+/// purposes.
 fn next_change(cluster: &Cluster, region: RegionId, now: Time) -> Option<Change> {
     let (index, named) = (&cluster.index, &cluster.config.scheduler_settings.hot_region_stores);
     let slot = index.find(region)?;

@@ -1,5 +1,5 @@
-//! Moves leaders to the stores that users name. The leaders stay there: `cluster/disposition.rs` keeps other schedulers
-//! from moving them away.
+//! Moves leaders to the stores that users name. The leaders stay there: `cluster/disposition.rs` keeps other
+//! schedulers from moving them away.
 
 use super::start::start_transfer;
 use crate::balance::Transfer;

@@ -1,5 +1,5 @@
-//! Merges small Regions with a neighbour. If n small Regions lie side by side, all pairs merge at the same time, so that one
-//! Region is left after about log2(n) rounds.
+//! Merges small Regions with a neighbour. If n small Regions lie side by side, all pairs merge at the same
+//! time, so that one Region is left after about log2(n) rounds.
 
 mod obstacle;
 
@@ -19,23 +19,26 @@ use crate::refusal::Refusal;
 
 /// Regions per run. With two runs per second, a million Regions take a minute.
 const REGIONS_PER_RUN: usize = 8_192;
-/// Maximum number of pairs that a run tries to merge. Labels or busy stores may refuse all of them, and heartbeats wait
-/// meanwhile.
+/// Maximum number of pairs that a run tries to merge. Labels or busy stores may refuse all of them, and
+/// heartbeats wait meanwhile.
 const ATTEMPTS_PER_RUN: usize = 256;
 /// The next run reads this many Regions again, because a pair also depends on the Regions beside it.
 const OVERLAP: usize = 3;
-/// Shortest and longest pause after a pass over all Regions that found nothing to merge, in ms. It doubles with each such pass.
-/// The first ones are short, because Regions that have just merged report their peers a moment later.
+/// Shortest and longest pause after a pass over all Regions that found nothing to merge, in ms. It doubles
+/// with each such pass. The first ones are short, because Regions that have just merged report their peers a
+/// moment later.
 const IDLE_MS_MIN: u64 = 1_000;
 const IDLE_MS_MAX: u64 = 60_000;
-/// Stores and affinity groups derive their limit for the keys of a Region from the limit for its size, with this factor.
+/// Stores and affinity groups derive their limit for the keys of a Region from the limit for its size, with
+/// this factor.
 const KEYS_PER_MIB: u64 = 10_000;
 /// The age of Regions is known to this part of `split-merge-interval`.
 const AGE_PARTS: u64 = 16;
 /// A Region up to this size in KiB is nearly empty, as in tikv/pd.
 const NEARLY_EMPTY_KIB: u64 = 1 << 10;
-/// For this long after a merge, in ms, the reported size of the result is not trusted. TiKV keeps reporting the old size of
-/// the target until it has measured the Region again, which takes about 70 s, or longer on a busy store.
+/// For this long after a merge, in ms, the reported size of the result is not trusted. TiKV keeps reporting
+/// the old size of the target until it has measured the Region again, which takes about 70 s, or longer on a
+/// busy store.
 const STALE_SIZE_MS: u64 = 180_000;
 
 #[derive(Debug, Default)]
@@ -66,7 +69,8 @@ struct MergeCandidate {
     slot: Slot,
     size_kib: u64,
     keys: u64,
-    /// It is healthy as far as this is known, has no operator, is not placed by its load, and has reported its size.
+    /// It is healthy as far as this is known, has no operator, is not placed by its load, and has reported
+    /// its size.
     is_ready: bool,
     /// It may come from a split within `split-merge-interval`.
     is_new: bool,
@@ -99,7 +103,8 @@ impl MergeCandidate {
         self.size_kib <= config.max_merge_region_kib && self.keys <= config.max_merge_region_keys
     }
 
-    /// False until the store has measured the Region. Meanwhile, the index counts it as 1 MiB without any keys.
+    /// False until the store has measured the Region. Meanwhile, the index counts it as 1 MiB without any
+    /// keys.
     fn is_measured(&self) -> bool {
         self.size_kib > 0 && (self.size_kib, self.keys) != (NEARLY_EMPTY_KIB, 0)
     }
@@ -108,10 +113,12 @@ impl MergeCandidate {
         self.is_small(config) && self.size_kib <= NEARLY_EMPTY_KIB && self.is_measured()
     }
 
-    /// True if one of the two is small, and together they stay so small that no store splits them again. Regions of an
-    /// affinity group have a limit of their own, and stores may not split them below it. `other` is the right neighbour.
+    /// True if one of the two is small, and together they stay so small that no store splits them again.
+    /// Regions of an affinity group have a limit of their own, and stores may not split them below it.
+    /// `other` is the right neighbour.
     ///
-    /// A nearly empty Region, such as that of a dropped table, fits a neighbour of any size, because it hardly adds to it.
+    /// A nearly empty Region, such as that of a dropped table, fits a neighbour of any size, because it
+    /// hardly adds to it.
     fn fits(&self, other: &Self, cluster: &Cluster) -> bool {
         let config = &cluster.config;
         let (sum_kib, sum_keys) = (self.size_kib + other.size_kib, self.keys + other.keys);
@@ -138,8 +145,8 @@ impl MergeCandidate {
     }
 }
 
-/// The MiB and the keys at which stores split a Region. Stores do not report their setting, but a mean Region above the
-/// default shows that they keep Regions of at least that size.
+/// The MiB and the keys at which stores split a Region. Stores do not report their setting, but a mean Region
+/// above the default shows that they keep Regions of at least that size.
 fn split_size(cluster: &Cluster) -> (u64, u64) {
     let mean_kib = cluster.index.total_weight_kib() / (cluster.index.len() as u64).max(1);
     let mib = cluster.config.region_max_mib.max(mean_kib >> 10);
@@ -152,8 +159,8 @@ impl MergeRegions {
         (self.run_at, self.idle_ms) = (Time(0), 0);
     }
 
-    /// Looks at the next Regions, and starts merges within the limits. It needs all Regions, because two Regions with a
-    /// gap between them are no neighbours.
+    /// Looks at the next Regions, and starts merges within the limits. It needs all Regions, because two
+    /// Regions with a gap between them are no neighbours.
     pub fn run(&mut self, control: &mut OperatorController, now: Time) {
         let interval_ms = control.cluster.config.split_merge_interval_ms;
         self.ages.note(control.ids.next_id(), interval_ms, now);
@@ -309,8 +316,8 @@ fn check_tables(cluster: &Cluster, one: Slot, other: Slot) -> Result<(), Refusal
     Ok(())
 }
 
-/// Separates Regions that exist for some time from newer ones. IDs rise, so a few marks are enough for all Regions. A Region
-/// whose ID did not come from the planner's pool can count as new for longer.
+/// Separates Regions that exist for some time from newer ones. IDs rise, so a few marks are enough for all
+/// Regions. A Region whose ID did not come from the planner's pool can count as new for longer.
 #[derive(Debug, Default)]
 struct RegionAges {
     /// Times, each with the next ID at that time. The oldest first.
@@ -329,8 +336,8 @@ impl RegionAges {
         }
     }
 
-    /// Regions with lower IDs are older than the interval. None while this planner is too young to know. So a new leader
-    /// waits for the whole interval.
+    /// Regions with lower IDs are older than the interval. None while this planner is too young to know. So a
+    /// new leader waits for the whole interval.
     fn settled_below(&self, interval_ms: u64, now: Time) -> Option<u64> {
         self.marks.front().filter(|(at, _)| now.ms_since(*at) >= interval_ms).map(|(_, id)| *id)
     }

@@ -1,6 +1,7 @@
-//! Schedulers balance stores, evict leaders, gather the Regions of a group, or merge and split Regions. Each one reads
-//! the cluster and starts operators within the limits. A new scheduler needs a row in `cluster/scheduler_name.rs`, a call
-//! in [`Schedulers::run`], and an arm in `pd-server/records/src/config/schedulers/table.rs` for its settings.
+//! Schedulers balance stores, evict leaders, gather the Regions of a group, or merge and split Regions. Each
+//! one reads the cluster and starts operators within the limits. A new scheduler needs a row in
+//! `cluster/scheduler_name.rs`, a call in [`Schedulers::run`], and an arm in
+//! `pd-server/records/src/config/schedulers/table.rs` for its settings.
 
 mod balance_hot_region;
 mod balance_leader;
@@ -53,8 +54,8 @@ pub(crate) struct Schedulers {
     preparation: Preparation,
     targets: Targets,
     census: Census,
-    /// The last run has found stores that must lose their leaders. Reading all stores again after each operator would take
-    /// too long.
+    /// The last run has found stores that must lose their leaders. Reading all stores again after each
+    /// operator would take too long.
     has_evictions: bool,
     witness_leaders: TransferWitnessLeader,
     witnesses: BalanceWitness,
@@ -93,7 +94,8 @@ impl Schedulers {
         self.preparation.is_done()
     }
 
-    /// True while a scheduler has not looked at all Regions yet. Without a place for its operators, it does not go on.
+    /// True while a scheduler has not looked at all Regions yet. Without a place for its operators, it does
+    /// not go on.
     pub fn is_searching(&self, control: &OperatorController, now: Time) -> bool {
         let may_start = |kind| control.may_start(kind).is_ok();
         may_start(OperatorKind::Region) && (self.spread.is_under_way() || self.ranges.is_under_way())
@@ -172,7 +174,8 @@ impl Schedulers {
         while !self.census.run(control, now) {}
     }
 
-    /// From now on, the balance of sizes starts no operators. A forecast calls [`Schedulers::take_moves`] after each run.
+    /// From now on, the balance of sizes starts no operators. A forecast calls [`Schedulers::take_moves`]
+    /// after each run.
     pub fn keep_moves(&mut self) {
         self.regions.keep_moves();
     }
@@ -184,7 +187,8 @@ impl Schedulers {
 
     /// A new store has sent its first heartbeat, and others may follow.
     pub fn handle_new_store(&mut self, now: Time) {
-        // The store was registered a moment ago. A plan that was made since then shares the data out without it.
+        // The store was registered a moment ago. A plan that was made since then shares the data out without
+        // it.
         self.regions.drop_plan();
         self.leaders.wait_for_more_stores(now);
     }
@@ -209,8 +213,8 @@ impl Schedulers {
         self.merges.obstacles(control, now, region)
     }
 
-    /// Size that the balance aims for, in bytes. None before the balance may run, or when the store takes no part in
-    /// it.
+    /// Size that the balance aims for, in bytes. None before the balance may run, or when the store takes no
+    /// part in it.
     pub fn target_bytes(&self, cluster: &Cluster, store: StoreId, now: Time) -> Option<u64> {
         self.targets.kib(cluster, store, now).map(|kib| kib << 10)
     }

@@ -7,14 +7,15 @@ use crate::model::{StoreId, StoreState, Time};
 use crate::operator::OperatorController;
 use crate::refusal::Refusal;
 
-/// How long the balance waits for the first heartbeat of each store, in ms. TiKV sends one every 10 s. A store that is
-/// later takes part from then on.
+/// How long the balance waits for the first heartbeat of each store, in ms. TiKV sends one every 10 s. A
+/// store that is later takes part from then on.
 const STORES_MS_MAX: u64 = 8_000;
-/// How long the balance waits for unknown Regions, in ms. TiKV reports an idle Region within 60 s of a new stream.
+/// How long the balance waits for unknown Regions, in ms. TiKV reports an idle Region within 60 s of a new
+/// stream.
 const REGIONS_MS_MAX: u64 = 300_000;
 
-/// Each store must have sent a heartbeat. Also, every key must have a Region, or all replicas that the stores report
-/// must be known. After a time limit, the balance starts anyway.
+/// Each store must have sent a heartbeat. Also, every key must have a Region, or all replicas that the stores
+/// report must be known. After a time limit, the balance starts anyway.
 #[derive(Debug, Default)]
 pub(super) struct Preparation {
     is_done: bool,

@@ -1,5 +1,5 @@
-//! Moves leaders and replicas and merges Regions for no reason, so that tests can run against a changing cluster. The
-//! planner has no randomness, so a counter picks them in turn.
+//! Moves leaders and replicas and merges Regions for no reason, so that tests can run against a changing
+//! cluster. The planner has no randomness, so a counter picks them in turn.
 
 use super::merge_regions::merge;
 use super::start::{start_move, start_transfer};

@@ -1,5 +1,5 @@
-//! Splits the hottest bucket off hot Regions that are larger than `max-movable-hot-peer-size`. The balance of load can then move
-//! the hot keys without the cold ones.
+//! Splits the hottest bucket off hot Regions that are larger than `max-movable-hot-peer-size`. The balance of
+//! load can then move the hot keys without the cold ones.
 
 use std::cmp::Reverse;
 
@@ -74,7 +74,8 @@ fn candidates(cluster: &Cluster) -> Vec<SplitCandidate> {
     cluster.heat.hot_buckets().filter_map(candidate).collect()
 }
 
-/// The boundaries of the bucket that lie inside the Region. Empty for a bucket from before a split or a merge of the Region.
+/// The boundaries of the bucket that lie inside the Region. Empty for a bucket from before a split or a merge
+/// of the Region.
 fn split_keys(region: &RegionMeta, bucket: &KeyRange) -> Vec<Bytes> {
     let range = KeyRange { start_key: region.start_key.clone(), end_key: region.end_key.clone() };
     let has_keys = bucket.end_key.is_empty() || bucket.start_key < bucket.end_key;

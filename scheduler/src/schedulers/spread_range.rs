@@ -1,6 +1,7 @@
-//! Spreads the Regions of key ranges evenly over the stores, either continuously (`scatter-range-scheduler`) or once per
-//! job (`balance-range-scheduler`). A pass first counts how much of the range each store has, and then evens that out.
-//! Size and leader balancing leave these Regions alone, because they would undo the spread.
+//! Spreads the Regions of key ranges evenly over the stores, either continuously (`scatter-range-scheduler`)
+//! or once per job (`balance-range-scheduler`). A pass first counts how much of the range each store has, and
+//! then evens that out. Size and leader balancing leave these Regions alone, because they would undo the
+//! spread.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,8 +135,9 @@ impl SpreadRange {
 }
 
 impl Pass {
-    /// Looks at the next Regions. Returns true when a whole pass has found the Regions spread evenly. Regions in the range
-    /// of an earlier target do not move for this one. Otherwise, the two passes could undo each other's moves.
+    /// Looks at the next Regions. Returns true when a whole pass has found the Regions spread evenly. Regions
+    /// in the range of an earlier target do not move for this one. Otherwise, the two passes could undo each
+    /// other's moves.
     fn advance(
         &mut self,
         control: &mut OperatorController,
@@ -190,7 +192,8 @@ impl Pass {
                         is_limit || refusal.may_pass() || control.cluster.awaits_repair(view.meta.id);
                     control.notes.refused(Subject::Region(view.meta.id), refusal, now);
                     if is_limit {
-                        // The next run continues with this page. Regions that have moved meanwhile have an operator.
+                        // The next run continues with this page. Regions that have moved meanwhile have an
+                        // operator.
                         return false;
                     }
                 }
@@ -229,7 +232,8 @@ impl Pass {
         started.map(|_| ())
     }
 
-    /// The steps that spread a Region. Unlike for a client that scatters new Regions, the limits of the stores apply.
+    /// The steps that spread a Region. Unlike for a client that scatters new Regions, the limits of the
+    /// stores apply.
     fn steps(
         &self,
         cluster: &Cluster,

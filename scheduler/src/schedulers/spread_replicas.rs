@@ -1,5 +1,6 @@
-//! Moves replicas that share a location with another replica of their Region to a less crowded one. Such replicas exist
-//! after location labels were added, and after a new location has joined or a lost one has come back.
+//! Moves replicas that share a location with another replica of their Region to a less crowded one. Such
+//! replicas exist after location labels were added, and after a new location has joined or a lost one has
+//! come back.
 
 use bytes::Bytes;
 

@@ -1,4 +1,5 @@
-//! Starts single leader transfers and moves of replicas that a scheduler has planned, if both stores allow them now.
+//! Starts single leader transfers and moves of replicas that a scheduler has planned, if both stores allow
+//! them now.
 
 use smallvec::SmallVec;
 
@@ -68,8 +69,8 @@ pub(crate) struct MoveOutcome {
     pub leader: StoreId,
 }
 
-/// The result of a move that the balance of sizes has planned. The error says why its operator would not start. The limits
-/// of operators and of sending stores are not checked, because they only delay it.
+/// The result of a move that the balance of sizes has planned. The error says why its operator would not
+/// start. The limits of operators and of sending stores are not checked, because they only delay it.
 pub(crate) fn move_outcome(
     cluster: &Cluster,
     now: Time,
@@ -96,8 +97,9 @@ pub(crate) fn move_outcome(
     Ok(MoveOutcome { before, peers, leader })
 }
 
-/// The peers and the leader after the usual move, at a small part of the cost of its steps and fits: the only rule of the
-/// Region asks for voters, and allows its stores and the target. None does not say that the move is refused.
+/// The peers and the leader after the usual move, at a small part of the cost of its steps and fits: the only
+/// rule of the Region asks for voters, and allows its stores and the target. None does not say that the move
+/// is refused.
 fn plain_outcome(
     cluster: &Cluster,
     now: Time,
@@ -189,8 +191,8 @@ fn move_steps(
     )
 }
 
-/// The remaining replica that leads after `old` has moved. None if `old` does not lead, or if the new replica takes over: as
-/// planned, or because it is the only good leader.
+/// The remaining replica that leads after `old` has moved. None if `old` does not lead, or if the new replica
+/// takes over: as planned, or because it is the only good leader.
 fn next_leader(cluster: &Cluster, now: Time, view: &RegionView, old: Peer, wanted: &Move) -> Option<Peer> {
     let next = choose_next_leader(cluster, view, old.id, now).unwrap_or_default();
     let may_take_over = || {

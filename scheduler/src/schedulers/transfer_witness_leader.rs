@@ -1,5 +1,6 @@
-//! Moves leaders from witnesses to full replicas. A witness can win an election, but it has no data to answer reads.
-//! The rule checker does this immediately, so this scheduler matters only while repairs are paused or have to wait.
+//! Moves leaders from witnesses to full replicas. A witness can win an election, but it has no data to
+//! respond to reads. The rule checker does this immediately, so this scheduler matters only while repairs are
+//! paused or have to wait.
 
 use bytes::Bytes;
 
@@ -13,7 +14,8 @@ use crate::operator::{Cause, OperatorController, OperatorKind};
 /// Regions that are examined per run. With a million Regions, each has its turn within about a minute.
 const LOOKED_AT_MAX: usize = 8_192;
 
-/// Witnesses are rare, so no heartbeat pays for them. The scheduler looks for their leaders while it is present.
+/// Witnesses are rare, so no heartbeat pays for them. The scheduler looks for their leaders while it is
+/// present.
 #[derive(Debug, Default)]
 pub(super) struct TransferWitnessLeader {
     /// Where the next run continues.

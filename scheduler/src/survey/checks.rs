@@ -1,7 +1,7 @@
 //! The health checks that the survey makes.
 //!
-//! To add one, give it a [`FindingKind`], describe that kind in [`Finding::describe`], and look for it in [`health`]. A
-//! new code also needs a row in `api/src/code.rs`.
+//! To add one, give it a [`FindingKind`], describe that kind in [`Finding::describe`], and look for it in
+//! [`health`]. A new code also needs a row in `api/src/code.rs`.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,13 @@ use super::{Outage, RepairStop, Survey, outages};
 use crate::model::{RegionId, StoreId, StoreProblem, Time};
 use crate::refusal::{Refusal, RefusalKind};
 
-/// Every move has pending and leftover peers for a while, and crowded Regions are moved apart. They are reported only
-/// after this time in ms.
+/// Every move has pending and leftover peers for a while, and crowded Regions are moved apart. They are
+/// reported only after this time in ms.
 const STAYS_MS: u64 = 10 * 60 * 1000;
 /// The parts of a split Region report one after another, so a hole is reported only after this time in ms.
 const HOLE_STAYS_MS: u64 = 10_000;
-/// A rolling restart stops a store soon after evicting its leaders, so an eviction that lasts this long, in ms, may be forgotten.
+/// A rolling restart stops a store soon after evicting its leaders, so an eviction that lasts this long, in
+/// ms, may be forgotten.
 const EVICTED_STAYS_MS: u64 = 60 * 60 * 1000;
 
 /// The kind of a finding, the most severe first.
@@ -78,8 +79,8 @@ pub enum FindingKind {
 }
 
 impl Finding {
-    /// Returns the code of the health check, its sentence, and the commands that help with this kind of problem. The
-    /// server adds the commands that follow from the cause, the subjects and the reason.
+    /// Returns the code of the health check, its sentence, and the commands that help with this kind of
+    /// problem. The server adds the commands that follow from the cause, the subjects and the reason.
     #[must_use]
     pub fn describe(&self) -> (&'static str, String, Vec<String>) {
         let (regions, stores, because) = (count(self.count, "region"), self.stores(), self.because());
@@ -248,8 +249,8 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     findings.extend(blocked_drains(survey));
     let is_reported = |findings: &[Finding], cause| findings.iter().any(|f| f.cause == Some(cause));
     let few_reported = is_reported(&findings, RegionCause::TooFewStores);
-    // While Regions suffer from a silent store, a refused repair is reported only if its reason lasts. Missing stores
-    // are not reported twice.
+    // While Regions suffer from a silent store, a refused repair is reported only if its reason lasts.
+    // Missing stores are not reported twice.
     let repairs =
         input.repairs.iter().filter(|stop| !few_reported || stop.refusal.kind() != RefusalKind::NoTarget);
     findings.extend(repairs.map(|stop| blocked_repair(stop, survey)));
@@ -369,8 +370,8 @@ impl FirstSeen {
     }
 }
 
-/// Regions with problems, one finding per cause. Problems that every move has for a while are reported only if they
-/// stay.
+/// Regions with problems, one finding per cause. Problems that every move has for a while are reported only
+/// if they stay.
 fn regions(survey: &Survey) -> Vec<Finding> {
     let (now, all_stores) = (survey.input.at, all_silent(&survey.input));
     let finding_key = |problem: &ProblemDetails| finding_key(problem, now, all_stores);
@@ -445,7 +446,8 @@ fn finding_key(problem: &ProblemDetails, now: Time, all_stores: Option<RegionCau
     is_reported.then_some((worst, cause))
 }
 
-/// The common cause when all expected stores are silent. With only one store, it is clearer to name that store.
+/// The common cause when all expected stores are silent. With only one store, it is clearer to name that
+/// store.
 fn all_silent(input: &SurveyInput) -> Option<RegionCause> {
     let stores = input.expected().count() as u64;
     let is_silent = |s: &SurveyStore| s.status.health.problem().is_some();

@@ -30,13 +30,13 @@ pub(super) struct Classified {
     pub since: Option<Time>,
     /// Another store that must come back when the majority is lost: the one that was lost first.
     pub also: Option<StoreId>,
-    /// True when all living voters but one are far behind. This is normal for a moment after a change of leader, so it
-    /// counts as `LastReplica` only if it stays.
+    /// True when all living voters but one are far behind. This is normal for a moment after a change of
+    /// leader, so it counts as `LastReplica` only if it stays.
     pub is_thin: bool,
 }
 
-/// A lost replica, with the time since which its store is silent. After a change of the PD leader, two stores may have
-/// the same time. The store ID then decides, so that all Regions name the same store.
+/// A lost replica, with the time since which its store is silent. After a change of the PD leader, two stores
+/// may have the same time. The store ID then decides, so that all Regions name the same store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Lost {
     since: Time,
@@ -44,12 +44,12 @@ struct Lost {
     cause: RegionCause,
 }
 
-/// Highest `conf_ver` of a Region that never had more than one voter. A new Region starts with one voter, and its first
-/// learner adds 1.
+/// Highest `conf_ver` of a Region that never had more than one voter. A new Region starts with one voter, and
+/// its first learner adds 1.
 const CONF_VER_FIRST_MAX: u64 = 2;
 
-/// Returns the problem of a Region with its cause. None when the Region satisfies its rules. `lacks_stores` says whether
-/// too few stores match one of its rules for voters.
+/// Returns the problem of a Region with its cause. None when the Region satisfies its rules. `lacks_stores`
+/// says whether too few stores match one of its rules for voters.
 pub(super) fn classify(
     fit: &RegionFit,
     conf_ver: u64,
@@ -105,8 +105,8 @@ impl Lost {
                 Some(Lost { since, store, cause: RegionCause::Store(store, problem) })
             }
             PeerState::Down => {
-                // Sort by the time without contact, the longest first. These values are larger than any real time, so
-                // silent stores come before them.
+                // Sort by the time without contact, the longest first. These values are larger than any real
+                // time, so silent stores come before them.
                 let since = Time(u64::MAX - peer.health.down_s.unwrap_or(0));
                 Some(Lost { since, store, cause: RegionCause::PeerDown(store) })
             }

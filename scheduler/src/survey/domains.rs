@@ -1,4 +1,5 @@
-//! Failure domains, such as zones, racks and hosts: which of them have failed, and which losses the Regions would survive.
+//! Failure domains, such as zones, racks and hosts: which of them have failed, and which losses the Regions
+//! would survive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,7 +91,8 @@ impl Domains {
         }
     }
 
-    /// The widest label, and the number of Regions that one such domain can cost their majority. `None` if there are none.
+    /// The widest label, and the number of Regions that one such domain can cost their majority. `None` if
+    /// there are none.
     pub(crate) fn fragile_regions(&self, reader: &RegionReader) -> Option<(String, u64)> {
         let (label, numbers, mut count) = (self.levels.first()?, self.numbers(), 0);
         reader.for_each_region(|region| {
@@ -180,7 +182,8 @@ fn split<'a>(stores: &[&'a (StoreId, Vec<String>)], depth: usize) -> Vec<Vec<&'a
 }
 
 impl DomainNumbers {
-    /// The first level at which the Region survives the loss of any one domain. It is beyond all levels if there is none.
+    /// The first level at which the Region survives the loss of any one domain. It is beyond all levels if
+    /// there is none.
     pub fn widest_survived(&self, region: &RegionRef<'_>) -> usize {
         match region.plain_voters() {
             Some(voters) => self.level(&voters.iter().map(|slot| (PeerRole::Voter, *slot))),

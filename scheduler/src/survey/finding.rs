@@ -48,7 +48,8 @@ pub enum FindingSubject {
 pub struct Finding {
     pub kind: FindingKind,
     pub cause: Option<RegionCause>,
-    /// Other stores that contribute to the problem. It also helps if one of them comes back. At most [`SUBJECTS_MAX`].
+    /// Other stores that contribute to the problem. It also helps if one of them comes back. At most
+    /// [`SUBJECTS_MAX`].
     pub also: Vec<StoreId>,
     /// Set if the store in `cause` has failed together with others. The finding then covers all of them.
     pub outage: Option<Outage>,
@@ -98,7 +99,8 @@ impl Finding {
         }
     }
 
-    /// The placement rule that has too few stores. `None` if the cluster simply has fewer stores than `max-replicas`.
+    /// The placement rule that has too few stores. `None` if the cluster simply has fewer stores than
+    /// `max-replicas`.
     #[must_use]
     pub fn rule_shortage(&self) -> Option<&Shortage> {
         let Some(Refusal::TooFewStores(shortage)) = &self.reason else { return None };
@@ -114,7 +116,8 @@ impl Finding {
         self.rule_shortage().map_or_else(|| DEFAULT_RULE.to_owned(), |shortage| shortage.rule.to_string())
     }
 
-    /// Whether [`Finding::count`] counts subjects like this one. A blocked drain lists stores, but counts Regions.
+    /// Whether [`Finding::count`] counts subjects like this one. A blocked drain lists stores, but counts
+    /// Regions.
     #[must_use]
     pub fn counts(&self, subject: &FindingSubject) -> bool {
         self.kind != FindingKind::DrainBlocked || !matches!(subject, FindingSubject::Store(_))

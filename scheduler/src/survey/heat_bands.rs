@@ -1,5 +1,5 @@
-//! Condenses the load of all Regions at one moment into a few bands of keys. The hottest Regions each get their own band, so
-//! that one of them can be found among millions.
+//! Condenses the load of all Regions at one moment into a few bands of keys. The hottest Regions each get
+//! their own band, so that one of them can be found among millions.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};

@@ -1,5 +1,5 @@
-//! A map of the key space with a limited number of columns, whatever the number of Regions. Healthy Regions share
-//! columns. A Region with a problem gets its own column if there is room, so that it can be found.
+//! A map of the key space with a limited number of columns, whatever the number of Regions. Healthy Regions
+//! share columns. A Region with a problem gets its own column if there is room, so that it can be found.
 
 use std::collections::BTreeMap;
 
@@ -121,8 +121,8 @@ impl Survey {
         let cells = request.cells.max(1);
         let batches: Vec<_> = RegionCursor::new(&request.start, &request.end).batches(&self.reader).collect();
         let operators = self.operators_by_page();
-        // With few pages, each Region becomes an item. With many, only pages with problems are split into Regions, if
-        // there is room.
+        // With few pages, each Region becomes an item. With many, only pages with problems are split into
+        // Regions, if there is room.
         let all_open = batches.len() * 4 <= cells;
         let unhealthy =
             batches.iter().filter(|batch| self.known(batch).is_some_and(PageSum::has_problems)).count();
@@ -251,14 +251,14 @@ struct Open {
     items: usize,
 }
 
-/// Groups adjacent items into columns of about the same weight. All problems together weigh as much as everything else,
-/// so they get half of the columns. An item that is heavy enough gets its own column.
+/// Groups adjacent items into columns of about the same weight. All problems together weigh as much as
+/// everything else, so they get half of the columns. An item that is heavy enough gets its own column.
 fn cut(items: &[Item], cells: usize, by: By, store_ids: &[StoreId]) -> Vec<Cell> {
     // Stores report the number of keys, so it can have any value. Even the sum could overflow.
     let total = items.iter().fold(0, |total: u64, item| total.saturating_add(item.weight(by).max(1)));
     let unhealthy = items.iter().filter(|item| item.is_unhealthy()).count() as u64;
-    // A column is closed when it is full, or earlier when the next item needs its own column. With problems, half of
-    // the columns are reserved for the second case, so that the limit is never exceeded.
+    // A column is closed when it is full, or earlier when the next item needs its own column. With problems,
+    // half of the columns are reserved for the second case, so that the limit is never exceeded.
     let (bonus, budget) = match total.checked_div(unhealthy) {
         Some(bonus) => (bonus, total.saturating_mul(4).div_ceil(cells as u64)),
         None => (0, total.div_ceil(cells as u64)),

@@ -1,6 +1,6 @@
-//! Shows what the loss of a store would mean: which Regions would have no healthy replica left, only one, or no
-//! majority. It is computed on request, in one pass over the Regions. To keep these numbers for every store would slow
-//! down each heartbeat, and users rarely need them.
+//! Shows what the loss of a store would mean: which Regions would have no healthy replica left, only one, or
+//! no majority. It is computed on request, in one pass over the Regions. To keep these numbers for every
+//! store would slow down each heartbeat, and users rarely need them.
 
 use super::Survey;
 use crate::index::StoreSlot;
@@ -9,9 +9,9 @@ use crate::model::{RegionId, StoreId, Time};
 /// At most this many Regions are listed.
 const NAMED_MAX: usize = 20;
 
-/// The Regions with a replica on a store, and their state without it. A replica counts as healthy when it votes, is not
-/// lost, and does not need a snapshot to catch up. `REGION_LAST_REPLICA` uses the same definition. If the store is
-/// already silent, this is the state if it never comes back.
+/// The Regions with a replica on a store, and their state without it. A replica counts as healthy when it
+/// votes, is not lost, and does not need a snapshot to catch up. `REGION_LAST_REPLICA` uses the same
+/// definition. If the store is already silent, this is the state if it never comes back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreLoss {
     /// Time of the last refresh.
@@ -22,14 +22,16 @@ pub struct StoreLoss {
     pub lost: u64,
     /// Regions that would have exactly one healthy replica.
     pub on_one_replica: u64,
-    /// Regions that would have no majority, with or without data loss. They could be neither read nor written.
+    /// Regions that would have no majority, with or without data loss. They could be neither read nor
+    /// written.
     pub without_majority: u64,
     /// Some of the Regions that count in any of these three fields, at most 20. Those in `lost` come first.
     pub named: Vec<RegionId>,
 }
 
 impl Survey {
-    /// What the loss of `stores` would mean. It uses the known Regions, and the state of the stores at the last refresh.
+    /// What the loss of `stores` would mean. It uses the known Regions, and the state of the stores at the
+    /// last refresh.
     #[must_use]
     pub fn loss_of(&self, stores: &[StoreId]) -> StoreLoss {
         let mut loss = StoreLoss { at: self.input.at, ..StoreLoss::default() };

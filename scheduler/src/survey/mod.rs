@@ -1,9 +1,9 @@
 //! A survey of the whole cluster: its problems with their start times and causes, and a map of the key space.
 //!
-//! A [`Survey`] is kept beside the planner, not inside it. It reads the index like any other reader. The planner passes
-//! the rest, such as the state of stores, drains and refusals, as a small copy: [`SurveyInput`]. Unchanged pages are not
-//! read again. So a healthy cluster costs one comparison per page, and other costs grow only with the number of
-//! problems.
+//! A [`Survey`] is kept beside the planner, not inside it. It reads the index like any other reader. The
+//! planner passes the rest, such as the state of stores, drains and refusals, as a small copy:
+//! [`SurveyInput`]. Unchanged pages are not read again. So a healthy cluster costs one comparison per page,
+//! and other costs grow only with the number of problems.
 
 mod checks;
 mod classify;
@@ -47,8 +47,8 @@ use finding::SUBJECTS_MAX;
 use sums::{PageChecker, PageSum};
 use unhealthy_regions::UnhealthyRegions;
 
-/// Number of refreshes in which the totals of all unchanged pages are read again, a part at each refresh. Sizes and
-/// traffic change with each heartbeat, which comes once a minute.
+/// Number of refreshes in which the totals of all unchanged pages are read again, a part at each refresh.
+/// Sizes and traffic change with each heartbeat, which comes once a minute.
 const TURNS: usize = 32;
 
 #[derive(Debug)]
@@ -71,8 +71,8 @@ pub struct Survey {
     turn: usize,
 }
 
-/// A Region with a problem that its page did not have before: the Region's ID, the index of the page, and the index in
-/// the page's list of problems.
+/// A Region with a problem that its page did not have before: the Region's ID, the index of the page, and the
+/// index in the page's list of problems.
 type Undated = (RegionId, usize, usize);
 
 /// The index of a page that does not exist.
@@ -190,7 +190,8 @@ impl Survey {
         let is_complete = self.hole_count == 0 && self.regions() > 0;
         self.learned |= is_complete && input.expected().all(|s| s.has_reported);
         let permille = progress::permille(&self.input, is_complete);
-        // The numbers that stores report go up and down while replicas move. The known share must not fall during that.
+        // The numbers that stores report go up and down while replicas move. The known share must not fall
+        // during that.
         let least = if self.is_learning() { self.heard_permille } else { 0 };
         self.heard_permille = permille.max(least);
     }
@@ -200,8 +201,8 @@ impl Survey {
     }
 }
 
-/// Regions with a problem keep its start time when their page is split or merged. `left` has the problems of pages that
-/// were removed or lost some of their problems.
+/// Regions with a problem keep its start time when their page is split or merged. `left` has the problems of
+/// pages that were removed or lost some of their problems.
 fn date(pages: &mut [PageSum], mut undated: Vec<Undated>, left: &[UnhealthyRegions]) {
     undated.sort_unstable();
     if undated.is_empty() {

@@ -23,9 +23,9 @@ pub(super) fn heard(survey: &Survey) -> ReportProgress {
 
 /// The known share of the Regions, 0 to 1000. It is 1000 once every key has a Region.
 ///
-/// Before that, it is the share of all replicas that belong to known Regions. A store without a heartbeat is assumed to
-/// have as many replicas as the others. The result is at most the share of stores that have sent a heartbeat, because
-/// these may not be typical.
+/// Before that, it is the share of all replicas that belong to known Regions. A store without a heartbeat is
+/// assumed to have as many replicas as the others. The result is at most the share of stores that have sent a
+/// heartbeat, because these may not be typical.
 pub(super) fn permille(input: &SurveyInput, is_complete: bool) -> u16 {
     if is_complete {
         return 1000;

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use super::Cell;
 use crate::rules::PlacementRules;
 
-/// At most this many groups of rules are named per column. TiDB creates a group for each table with a placement policy,
-/// and a column can have the keys of many tables.
+/// At most this many groups of rules are named per column. TiDB creates a group for each table with a
+/// placement policy, and a column can have the keys of many tables.
 const GROUPS_MAX: usize = 3;
 
-/// Returns an index for each column, and the texts that the indexes refer to. `end` is the end of the last column.
+/// Returns an index for each column, and the texts that the indexes refer to. `end` is the end of the last
+/// column.
 pub(super) fn of_cells(cells: &[Cell], end: &Bytes, rules: &PlacementRules) -> (Vec<u32>, Vec<String>) {
     let mut known: BTreeMap<String, u32> = BTreeMap::new();
     let mut texts = Vec::new();

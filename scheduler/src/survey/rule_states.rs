@@ -11,7 +11,8 @@ use crate::refusal::Refusal;
 /// A placement rule that is not met.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleState {
-    /// Regions in the rule's range whose replicas are not where this rule and the others of their keys require.
+    /// Regions in the rule's range whose replicas are not where this rule and the others of their keys
+    /// require.
     pub regions: u64,
     /// Other Regions in its range that have too few healthy voters.
     pub short: u64,

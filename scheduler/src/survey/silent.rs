@@ -1,8 +1,8 @@
 //! Finds Regions without a leader although a majority of their stores is alive.
 //!
-//! Missing heartbeats alone are no sign of this: TiKV lets idle Regions hibernate, and their leaders send no heartbeat
-//! for hours. But a new leader reports at once. So a Region has no leader if the store of its last leader restarted or
-//! disappeared, and no heartbeat has arrived since.
+//! Missing heartbeats alone are no sign of this: TiKV lets idle Regions hibernate, and their leaders send no
+//! heartbeat for hours. But a new leader reports at once. So a Region has no leader if the store of its last
+//! leader restarted or disappeared, and no heartbeat has arrived since.
 
 use super::classify::RegionProblem;
 use super::unhealthy_regions::UnhealthyRegions;
@@ -10,12 +10,12 @@ use crate::index::RegionBatch;
 use crate::model::{RegionId, Time};
 use crate::placement::{Placement, StoreStatus};
 
-/// A Region is reported when it has had no leader for this long, in ms. Hibernated replicas check their leader every 5
-/// min (`peer-stale-state-check-interval`), and may miss its loss twice.
+/// A Region is reported when it has had no leader for this long, in ms. Hibernated replicas check their
+/// leader every 5 min (`peer-stale-state-check-interval`), and may miss its loss twice.
 pub const REGION_SILENT_MS: u64 = 15 * 60 * 1000;
 
-/// Before it is reported, the Region must also have been silent for this long while a majority of its stores was alive,
-/// in ms. After an outage, leaders report within a minute.
+/// Before it is reported, the Region must also have been silent for this long while a majority of its stores
+/// was alive, in ms. After an outage, leaders report within a minute.
 const SEEN_MS: u64 = 2 * 60 * 1000;
 
 /// The Regions of one page that have no leader.
@@ -30,7 +30,8 @@ pub(super) struct Silent {
     seen: Time,
 }
 
-/// For how long a Region has had no leader, in ms. None when it has one. `leader` is the store of its last leader.
+/// For how long a Region has had no leader, in ms. None when it has one. `leader` is the store of its last
+/// leader.
 #[must_use]
 pub fn leaderless_ms(last_heartbeat: Time, leader: &StoreStatus, now: Time) -> Option<u64> {
     leaderless(last_heartbeat, leader.leaders_lost_at(), now).then(|| now.ms_since(last_heartbeat))
@@ -41,8 +42,8 @@ fn leaderless(last_heartbeat: Time, leaders_lost_at: Option<Time>, now: Time) ->
 }
 
 impl Silent {
-    /// Checks each Region of the page. A Region that lost its majority is left out, because the reason for its silence
-    /// is known.
+    /// Checks each Region of the page. A Region that lost its majority is left out, because the reason for
+    /// its silence is known.
     pub fn of(
         batch: &RegionBatch<'_>,
         problems: &UnhealthyRegions,

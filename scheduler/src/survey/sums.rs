@@ -1,7 +1,8 @@
 //! The data that a survey keeps for each page between two refreshes.
 //!
-//! It is outdated by a new version of the page or by other unhealthy peers, and not by the stamps that outdate the summaries
-//! of the index. Those also follow sizes and key counts, so a cluster that grows would have its pages checked again and again.
+//! It is outdated by a new version of the page or by other unhealthy peers, and not by the stamps that
+//! outdate the summaries of the index. Those also follow sizes and key counts, so a cluster that grows would
+//! have its pages checked again and again.
 
 use std::sync::Arc;
 
@@ -97,8 +98,8 @@ impl<'a> PageChecker<'a> {
         }
     }
 
-    /// Checks a page. `before` is the data of the earlier page with the same number. The totals are computed again only
-    /// if the page has other Regions.
+    /// Checks a page. `before` is the data of the earlier page with the same number. The totals are computed
+    /// again only if the page has other Regions.
     pub fn page(
         &mut self,
         batch: &RegionBatch<'_>,

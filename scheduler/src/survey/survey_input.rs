@@ -58,7 +58,8 @@ pub struct Drain {
 pub enum Unconfirmed {
     /// The store counts this many replicas itself.
     Counts(u64),
-    /// The planner started with this Region and has not heard from it since, so its replicas may be elsewhere.
+    /// The planner started with this Region and has not heard from it since, so its replicas may be
+    /// elsewhere.
     Inherited(RegionId),
 }
 
@@ -93,7 +94,8 @@ pub struct SurveyInput {
     pub repairs_paused: Option<Pause>,
     /// The refusal of all repairs of lost replicas, if the configuration switches these off.
     pub repairs_off: Option<Refusal>,
-    /// The stores in service that could lead Regions, if `evict-leader-scheduler` names all of them. Otherwise empty.
+    /// The stores in service that could lead Regions, if `evict-leader-scheduler` names all of them.
+    /// Otherwise empty.
     pub all_evicted: Vec<StoreId>,
     /// All stores that were ever registered, ordered by ID.
     pub stores: Vec<SurveyStore>,
@@ -113,8 +115,8 @@ pub struct SurveyInput {
 pub const OPERATORS_MAX: usize = 10_000;
 
 impl SurveyInput {
-    /// Stores that should send heartbeats. A new leader does not wait for a store that is being removed and was already
-    /// silent before: it may have been lost with its disk.
+    /// Stores that should send heartbeats. A new leader does not wait for a store that is being removed and
+    /// was already silent before: it may have been lost with its disk.
     pub fn expected(&self) -> impl Iterator<Item = &SurveyStore> + '_ {
         self.stores.iter().filter(|s| match s.node_state.store_state() {
             StoreState::Up => true,

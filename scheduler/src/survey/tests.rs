@@ -1,4 +1,5 @@
-//! Creates each kind of problem on purpose, and checks the findings and the map. Each submodule has one topic.
+//! Creates each kind of problem on purpose, and checks the findings and the map. Each submodule has one
+//! topic.
 
 mod domains;
 mod heat;

@@ -1,5 +1,5 @@
-//! The Regions of one page that have a problem. Common data is stored once per group. Even if the whole cluster is
-//! lost, this takes only a few bytes per Region.
+//! The Regions of one page that have a problem. Common data is stored once per group. Even if the whole
+//! cluster is lost, this takes only a few bytes per Region.
 
 use super::classify::{Classified, RegionProblem};
 use super::finding::RegionCause;
@@ -13,8 +13,8 @@ pub(super) struct UnhealthyRegion {
     kib: u32,
     /// Index in the page, which has at most 128 entries.
     pub at: u8,
-    /// Index in `UnhealthyRegions::alike`. Each Region adds at most one entry when it is checked, and one more when it
-    /// gets its earlier start time.
+    /// Index in `UnhealthyRegions::alike`. Each Region adds at most one entry when it is checked, and one
+    /// more when it gets its earlier start time.
     alike: u8,
 }
 
@@ -119,7 +119,8 @@ impl UnhealthyRegions {
         (0..self.len()).map(|place| self.known_at(place))
     }
 
-    /// The start time of one Region's problem. The search starts at `from`, because both lists are in key order.
+    /// The start time of one Region's problem. The search starts at `from`, because both lists are in key
+    /// order.
     pub fn known_of(&self, region: RegionId, from: &mut usize) -> Option<KnownProblem> {
         let len = self.len();
         let from_here = (*from).min(len);

@@ -27,7 +27,8 @@ fn stays_quiet(cluster: &mut SimCluster) {
     assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
 }
 
-/// Checks the expected gain of each operator. Returns how many operators moved replicas, and how many only leaders.
+/// Checks the expected gain of each operator. Returns how many operators moved replicas, and how many only
+/// leaders.
 fn gains(cluster: &SimCluster) -> (usize, usize) {
     let (mut moves, mut transfers) = (0, 0);
     for event in cluster.operator_log() {
@@ -128,7 +129,8 @@ fn few_large_moves_are_under_way_to_a_store_at_a_time() {
     assert_eq!(most, 4, "moves of 100 MiB on their way to store 4");
 }
 
-/// A store gets its share although the balance already plans for another one when it sends its first heartbeat.
+/// A store gets its share although the balance already plans for another one when it sends its first
+/// heartbeat.
 #[test]
 fn a_store_that_joins_a_little_later_gets_its_share_at_once() {
     let mut cluster = SimCluster::new(unlimited(), 7, 6);
@@ -147,7 +149,8 @@ fn a_store_that_joins_a_little_later_gets_its_share_at_once() {
     assert!(moved <= 2 * 900 / 8 * 102 / 100, "{moved} replicas moved");
 }
 
-/// Among equally empty stores, the neediest gets the next replica, so that all of them are busy at the same time.
+/// Among equally empty stores, the neediest gets the next replica, so that all of them are busy at the same
+/// time.
 #[test]
 fn stores_that_join_together_fill_up_together() {
     let mut cluster = SimCluster::new(unlimited(), 7, 6);
@@ -270,8 +273,8 @@ fn leaders_reach_a_store_over_others_in_between() {
 
 #[test]
 fn leaders_are_balanced_where_they_can_be() {
-    // Stores 1 and 2 have the most leaders, but share no Region with the others. Store 3 has three leaders, and store 4
-    // has none.
+    // Stores 1 and 2 have the most leaders, but share no Region with the others. Store 3 has three leaders,
+    // and store 4 has none.
     let config = Config { max_replicas: 2, region_schedule_limit: 0, ..Config::default() };
     let mut cluster = SimCluster::new(config, 7, 4);
     let mut placements: Vec<_> = (0..10).map(|n| (vec![n % 2 + 1, 2 - n % 2], 10)).collect();
@@ -281,8 +284,8 @@ fn leaders_are_balanced_where_they_can_be() {
     assert_eq!(cluster.leaders().into_values().collect::<Vec<_>>(), [5, 5, 2, 1]);
 }
 
-/// If every move overshoots, the planner takes the one that brings both stores closest to their targets, not the
-/// largest.
+/// If every move overshoots, the planner takes the one that brings both stores closest to their targets, not
+/// the largest.
 #[test]
 fn the_polish_halves_the_gap() {
     let config = Config { max_replicas: 1, leader_schedule_limit: 0, ..Config::default() };

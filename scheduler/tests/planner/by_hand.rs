@@ -105,8 +105,8 @@ fn a_persons_operator_replaces_the_planners() {
     assert_eq!(cluster.planner.add_operator(cluster.now, request), Err(Refusal::OperatorRuns(REGION)));
 }
 
-/// A user request cannot reduce the number of healthy replicas below `max-replicas`. The operator waits and reports the
-/// reason.
+/// A user request cannot reduce the number of healthy replicas below `max-replicas`. The operator waits and
+/// reports the reason.
 #[test]
 fn a_peer_is_not_removed_below_the_number_wanted() {
     let mut cluster = cluster_of(3, &[1, 2, 3]);
@@ -120,8 +120,8 @@ fn a_peer_is_not_removed_below_the_number_wanted() {
     assert!(matches!(&ended(&cluster)[..], [EndReason::StepTimedOut { waits_for: Some(_), .. }]));
 }
 
-/// Missing information does not count as a loss. Here, a new planner still waits for the first heartbeats of the
-/// stores.
+/// Missing information does not count as a loss. Here, a new planner still waits for the first heartbeats of
+/// the stores.
 #[test]
 fn a_replica_is_not_given_up_because_its_store_had_no_time_to_speak() {
     let mut cluster = cluster_of(3, &[1, 2, 3]);
@@ -136,7 +136,7 @@ fn a_replica_is_not_given_up_because_its_store_had_no_time_to_speak() {
     assert_eq!(cluster.region(1).meta.peers.len(), 3);
 }
 
-/// Here, the peer has not answered the new leader of the Region yet.
+/// Here, the peer has not responded to the new leader of the Region yet.
 #[test]
 fn a_replica_is_not_given_up_because_a_new_leader_takes_it_to_be_behind() {
     let mut cluster = cluster_of(3, &[1, 2, 3]);
@@ -156,7 +156,8 @@ fn a_replica_is_not_given_up_because_a_new_leader_takes_it_to_be_behind() {
     assert_eq!(cluster.region(1).meta.peers.len(), 3);
 }
 
-/// The peer may be alive and take part in its own removal. A single dead store could then stop the Region forever.
+/// The peer may be alive and take part in its own removal. A single dead store could then stop the Region
+/// forever.
 #[test]
 fn a_peer_that_does_not_work_goes_only_if_a_majority_is_left() {
     for is_behind in [true, false] {
@@ -203,8 +204,8 @@ fn all_operators_are_cancelled_at_once() {
     assert_eq!(ended(&cluster), [EndReason::Cancelled("on request")]);
 }
 
-/// The change removes two votes and adds one. One of the four voters is dead, so only two of three voters would be
-/// healthy.
+/// The change removes two votes and adds one. One of the four voters is dead, so only two of three voters
+/// would be healthy.
 #[test]
 fn votes_do_not_go_for_a_dead_one_that_stays() {
     let mut cluster = SimCluster::new(Config::default(), 1, 5);

@@ -1,5 +1,5 @@
-//! Recorded conversations between real stores and tikv/pd. The same heartbeats must give the same commands with the
-//! same IDs, in the same order.
+//! Recorded conversations between real stores and tikv/pd. The same heartbeats must give the same commands
+//! with the same IDs, in the same order.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use scheduler::{
     PeerRole, Planner, RegionEpoch, RegionId, RegionMeta, RegionReport, StoreId, StoreMeta, StoreStats, Time,
 };
 
-/// Each line is an input, or starts with `<` and is a command that the planner must send in response. It must send no
-/// other commands.
+/// Each line is an input, or starts with `<` and is a command that the planner must send in response. It must
+/// send no other commands.
 fn check(conversation: &str) {
     let mut planner = Planner::new(Config::default(), 0, Time(0));
     let mut said: Vec<String> = Vec::new();
@@ -27,7 +27,8 @@ fn check(conversation: &str) {
     assert_eq!(said, Vec::<String>::new());
 }
 
-/// Parses the time in ms, the kind of input and its `field=value` pairs. Keys are in hex, and a missing field is 0 or empty.
+/// Parses the time in ms, the kind of input and its `field=value` pairs. Keys are in hex, and a missing field
+/// is 0 or empty.
 fn parse(line: &str) -> (Time, Input) {
     let words: Vec<&str> = line.split(' ').collect();
     let fields: BTreeMap<&str, &str> = words[2..].iter().map(|word| word.split_once('=').unwrap()).collect();
@@ -191,7 +192,8 @@ fn a_replica_leaves_a_deleted_store() {
     );
 }
 
-/// A leader on a deleted store transfers its leadership first, so that the snapshot comes from a store that stays.
+/// A leader on a deleted store transfers its leadership first, so that the snapshot comes from a store that
+/// stays.
 #[test]
 fn a_leader_leaves_a_deleted_store() {
     check(
@@ -213,8 +215,8 @@ fn a_leader_leaves_a_deleted_store() {
     );
 }
 
-/// The new Regions of a split report one after another. The operator of the old Region continues, and its next command
-/// has the new epoch.
+/// The new Regions of a split report one after another. The operator of the old Region continues, and its
+/// next command has the new epoch.
 #[test]
 fn an_operator_outlives_the_split_of_its_region() {
     check(
@@ -237,8 +239,8 @@ fn an_operator_outlives_the_split_of_its_region() {
     );
 }
 
-/// A new learner that falls behind, or whose store is silent, gets no vote until it works again. No voter is demoted
-/// for it before that.
+/// A new learner that falls behind, or whose store is silent, gets no vote until it works again. No voter is
+/// demoted for it before that.
 #[test]
 fn no_voter_is_demoted_for_a_peer_that_does_not_work() {
     check(

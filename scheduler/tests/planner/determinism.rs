@@ -14,7 +14,8 @@ use scheduler::{
 const SECOND_PROCESS: &str = "SCHEDULER_TEST_SECOND_PROCESS";
 const SEED: u64 = 42;
 
-/// A few minutes of a small cluster: it grows, gets a new store, drains one and loses one. Users also send requests.
+/// A few minutes of a small cluster: it grows, gets a new store, drains one and loses one. Users also send
+/// requests.
 fn effects() -> String {
     let mut cluster = SimCluster::new(Config::default(), SEED, 4);
     cluster.send(Input::Config(Config { max_store_down_time_ms: 40_000, ..Config::default() }));

@@ -1,5 +1,5 @@
-//! Disks of different sizes. No disk is filled beyond `low-space-ratio`, and a store with a disk that is too full gives
-//! replicas away.
+//! Disks of different sizes. No disk is filled beyond `low-space-ratio`, and a store with a disk that is too
+//! full gives replicas away.
 
 use crate::simulated::SimCluster;
 use scheduler::{Config, Rate, StoreId, StoreLimit};

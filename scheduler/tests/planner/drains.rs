@@ -26,7 +26,8 @@ fn draining(stores: u64, voters: &[u64]) -> SimCluster {
     cluster
 }
 
-/// The Region's peer on this store never catches up, although the store is connected and can take other replicas.
+/// The Region's peer on this store never catches up, although the store is connected and can take other
+/// replicas.
 fn leave_behind(cluster: &mut SimCluster, store: u64) {
     let region = cluster.regions.get_mut(&RegionId(1)).unwrap();
     let peer = region.report.meta.peer_on(StoreId(store)).unwrap().id;
@@ -43,8 +44,8 @@ fn ends(mut cluster: SimCluster) {
     cluster.run_until(60_000, "three voters", SimCluster::all_replicated);
 }
 
-/// Store 1 is removed. Store 2 leads all its 120 Regions, and store 3 follows. Six empty stores receive the replicas, and each
-/// snapshot takes 4 s. Returns the seconds until store 1 is empty.
+/// Store 1 is removed. Store 2 leads all its 120 Regions, and store 3 follows. Six empty stores receive the
+/// replicas, and each snapshot takes 4 s. Returns the seconds until store 1 is empty.
 fn seconds_of_drain_with_one_leader(config: Config) -> u64 {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
     let mut config = Config { default_store_limit, ..config };
@@ -256,9 +257,10 @@ fn random(stores: u64, regions: u64, mut seed: u64) -> Layout {
 
 /// No planner can empty store 1 in less time, in ms.
 ///
-/// Only the stores that hold a Region can send it, and only the others can receive it. So each set of stores has to send the
-/// Regions that no other store holds, and to receive those that all other stores hold already. The slowest set gives the bound.
-/// By the max-flow min-cut theorem, the stores could reach it if snapshots could be divided at will.
+/// Only the stores that hold a Region can send it, and only the others can receive it. So each set of stores
+/// has to send the Regions that no other store holds, and to receive those that all other stores hold
+/// already. The slowest set gives the bound. By the max-flow min-cut theorem, the stores could reach it if
+/// snapshots could be divided at will.
 fn least_drain_ms(cluster: &SimCluster) -> u64 {
     let all = (1_u64 << cluster.stores.len()) - 1;
     let mut mib_by_holders: BTreeMap<u64, u64> = BTreeMap::new();
@@ -279,8 +281,8 @@ fn least_drain_ms(cluster: &SimCluster) -> u64 {
     (1..=all).map(ms_of_set).max().unwrap()
 }
 
-/// Removes store 1 from a balanced cluster, with all default schedulers. The bound divides snapshots at will, so a short drain
-/// may exceed it by two whole snapshots, even if that is more than 5 %.
+/// Removes store 1 from a balanced cluster, with all default schedulers. The bound divides snapshots at will,
+/// so a short drain may exceed it by two whole snapshots, even if that is more than 5 %.
 fn drains_close_to_the_bound(stores: u64, layout: &Layout) {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
     let mut cluster = SimCluster::new(Config { default_store_limit, ..Config::default() }, 1, stores);

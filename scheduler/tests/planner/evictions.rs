@@ -1,5 +1,5 @@
-//! Stores that get no leaders: those that users name, those that are slow or about to stop, and those with certain labels.
-//! Also stores that get more leaders than others, because users grant them.
+//! Stores that get no leaders: those that users name, those that are slow or about to stop, and those with
+//! certain labels. Also stores that get more leaders than others, because users grant them.
 
 use crate::simulated::SimCluster;
 use scheduler::{

@@ -1,5 +1,5 @@
-//! Numbers and IDs that a store may send, up to the largest. None of them may crash the planner. Debug builds panic on
-//! an overflow, so each test checks for this.
+//! Numbers and IDs that a store may send, up to the largest. None of them may crash the planner. Debug builds
+//! panic on an overflow, so each test checks for this.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -32,8 +32,8 @@ fn role() -> impl Strategy<Value = PeerRole> {
     ]
 }
 
-/// A report that is valid unless its range, epoch or term is stale: peer IDs differ, and the leader is one of the
-/// peers.
+/// A report that is valid unless its range, epoch or term is stale: peer IDs differ, and the leader is one of
+/// the peers.
 fn report() -> impl Strategy<Value = RegionReport> {
     let stores = prop::sample::subsequence(&STORES[..], 1..=STORES.len());
     let peers = (stores, prop::collection::vec((number(), role()), STORES.len()));

@@ -1,4 +1,5 @@
-//! A forecast shows what the planner does after a change. Here, the simulated cluster then gets the same change.
+//! A forecast shows what the planner does after a change. Here, the simulated cluster then gets the same
+//! change.
 
 use std::sync::Arc;
 
@@ -231,7 +232,8 @@ fn more_replicas_are_limited_by_the_store_limits() {
     let config = Config { max_replicas: 4, ..Config::default() };
     let forecast = forecast(&cluster, &ClusterChange { config: Some(config), ..ClusterChange::default() });
     assert_eq!((forecast.moves, forecast.unplaced), (60, 0));
-    // Each store gets 15 replicas. They cost a fifth of a large one, and the limit is 15 large ones per minute.
+    // Each store gets 15 replicas. They cost a fifth of a large one, and the limit is 15 large ones per
+    // minute.
     let duration = ForecastDuration { ms: 12_000, basis: DurationBasis::StoreLimits };
     assert_eq!(forecast.duration, Some(duration));
 }

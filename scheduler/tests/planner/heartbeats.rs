@@ -277,8 +277,8 @@ fn each_reason_against_a_store_is_reported() {
     let sending = StoreStats { receiving_snapshots: 60, applying_snapshots: 5, ..StoreStats::default() };
     assert_eq!(blocker(sending, 2), Refusal::Snapshots { store, count: 65, limit: 64 });
     assert!(matches!(blocker(StoreStats::default(), 30_000), Refusal::StoreSilent { silent_ms: 29_999, .. }));
-    // Other programs have filled the disk, and a small store still has room. So it does not matter how full the disk
-    // is.
+    // Other programs have filled the disk, and a small store still has room. So it does not matter how full
+    // the disk is.
     let roomy = StoreStats { used_bytes: 1 << 30, ..full };
     planner.handle_store_heartbeat(Time(1), StoreStats { store, ..roomy }).unwrap();
     planner.handle_ids(Time(2), IdRange { first: 100, count: 10 });

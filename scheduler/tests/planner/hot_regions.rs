@@ -1,4 +1,5 @@
-//! The balance of load. Stores with too many reads or writes are relieved, and everything else stays where it is.
+//! The balance of load. Stores with too many reads or writes are relieved, and everything else stays where it
+//! is.
 
 use crate::simulated::{SimCluster, SimLoad, key};
 use scheduler::{
@@ -10,7 +11,8 @@ use scheduler::{
 const MIB: u64 = 1 << 20;
 const STORES: u64 = 6;
 
-/// Regions of 20 MiB, spread evenly over six stores: each store leads a sixth of them and has half of the replicas.
+/// Regions of 20 MiB, spread evenly over six stores: each store leads a sixth of them and has half of the
+/// replicas.
 fn cluster(config: Config, regions: u64) -> SimCluster {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
     let mut cluster = SimCluster::new(Config { default_store_limit, ..config }, 7, STORES);
@@ -369,9 +371,9 @@ fn hot_regions_do_not_merge() {
     assert_eq!((start_keys(&cluster), end_keys(&cluster)), before);
 }
 
-/// Each store leads ten Regions with reads, and two stores lead twenty. In the end, these two have only Regions that are too
-/// heavy for a store at the mean. They must still not keep so much load that they are just not hot. The balance of
-/// leaders must not pass on a Region before its new store has reported its load.
+/// Each store leads ten Regions with reads, and two stores lead twenty. In the end, these two have only
+/// Regions that are too heavy for a store at the mean. They must still not keep so much load that they are
+/// just not hot. The balance of leaders must not pass on a Region before its new store has reported its load.
 #[test]
 fn stores_that_take_load_end_near_the_mean() {
     let stores = 100;
@@ -390,7 +392,8 @@ fn stores_that_take_load_end_near_the_mean() {
     assert!(highest_percent(&cluster, LoadKind::Read) < 110, "{:?}", cluster.store_loads(LoadKind::Read));
 }
 
-/// A rule keeps Regions 1 to 150 on stores 1 to 3. The other Regions are on stores 4 to 6, and with `is_apart` they have to be.
+/// A rule keeps Regions 1 to 150 on stores 1 to 3. The other Regions are on stores 4 to 6, and with
+/// `is_apart` they have to be.
 fn with_two_store_sets(is_apart: bool) -> SimCluster {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
     let mut cluster = SimCluster::new(Config { default_store_limit, ..Config::default() }, 7, STORES);

@@ -3,7 +3,8 @@
 use crate::simulated::SimCluster;
 use scheduler::{Config, Input, KeyRange, NodeState, Rate, Refusal, RegionId, StoreId};
 
-/// Five stores, of which these have their leaders evicted. Store 5 has the most data, and store 1 is being removed.
+/// Five stores, of which these have their leaders evicted. Store 5 has the most data, and store 1 is being
+/// removed.
 fn drain_beside_evictions(evicted: &[u64]) -> SimCluster {
     let evict_leaders = evicted.iter().map(|store| (StoreId(*store), vec![KeyRange::default()])).collect();
     let mut cluster =

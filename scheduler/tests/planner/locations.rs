@@ -43,8 +43,8 @@ fn sharing(cluster: &SimCluster) -> usize {
     cluster.regions.values().filter(|region| shares(&region.report)).count()
 }
 
-/// Runs the cluster and checks the locations every second. Regions with an operator are skipped, because they may have
-/// an old and a new replica in one zone.
+/// Runs the cluster and checks the locations every second. Regions with an operator are skipped, because they
+/// may have an old and a new replica in one zone.
 fn run_apart(cluster: &mut SimCluster, ms: u64) {
     for _ in 0..ms / 1_000 {
         cluster.run(1_000);
@@ -60,7 +60,8 @@ fn a_store_that_joins_a_zone_gets_replicas_of_that_zone_only() {
     add_to_zone(&mut cluster, 7);
     run_apart(&mut cluster, 120_000);
     assert_eq!(sharing(&cluster), 0);
-    // The two other stores of the zone share no Region with store 7, so a third of its leaders needs two transfers.
+    // The two other stores of the zone share no Region with store 7, so a third of its leaders needs two
+    // transfers.
     let (transfers, least) = (cluster.transfers - transfers, 240 / 7 + 240 / 7 / 3);
     assert!(transfers <= least + 2, "{transfers} leaders were transferred, {least} are enough");
     let sizes = cluster.sizes_mib();
@@ -140,7 +141,8 @@ fn replicas_of_one_zone_move_apart_while_another_zone_is_free() {
     let config = Config { enable_location_replacement: false, ..with_zones() };
     let mut cluster = SimCluster::new(config, 7, 0);
     (1..=6).for_each(|store| add_to_zone(&mut cluster, store));
-    // Each choice of three stores occurs three times, so the sizes are even. Most choices have two stores of one zone.
+    // Each choice of three stores occurs three times, so the sizes are even. Most choices have two stores of
+    // one zone.
     let three = |stores: u64| (1..=6).filter(|store| stores >> store & 1 == 1).collect::<Vec<_>>();
     let choices = (0..1 << 7).map(three).filter(|stores| stores.len() == 3);
     let placements: Vec<_> = choices.flat_map(|stores| vec![(stores, 20); 3]).collect();

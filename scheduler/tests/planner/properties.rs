@@ -1,5 +1,5 @@
-//! Properties of every cluster: it converges and then stays quiet, and a new planner that learns its state changes
-//! nothing.
+//! Properties of every cluster: it converges and then stays quiet, and a new planner that learns its state
+//! changes nothing.
 
 use crate::simulated::SimCluster;
 use proptest::prelude::*;

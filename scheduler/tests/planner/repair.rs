@@ -51,7 +51,8 @@ fn a_removing_store_is_drained_and_becomes_a_tombstone() {
     cluster.run_until(60_000, "store 2 is a tombstone", |c| c.tombstones.contains(&StoreId(2)));
     assert!(cluster.all_replicated());
     assert_eq!(NodeState::Removed.store_state(), StoreState::Tombstone);
-    // A leader transfers its leadership before the snapshot is sent. All replicas leave through a joint change.
+    // A leader transfers its leadership before the snapshot is sent. All replicas leave through a joint
+    // change.
     for event in cluster.operator_log() {
         if let OperatorChange::Created(view) = &event.what
             && view.cause == Cause::ReplaceOfflinePeer
@@ -203,8 +204,8 @@ fn a_target_that_dies_is_given_up_and_its_learner_too() {
     assert!(why.ended[0].1.contains("store 4 is disconnected or being removed"), "{why:?}");
 }
 
-/// The store of a new replica dies after the replica has caught up and before it becomes a voter. The Region keeps its
-/// voters.
+/// The store of a new replica dies after the replica has caught up and before it becomes a voter. The Region
+/// keeps its voters.
 #[test]
 fn a_newcomer_that_dies_before_its_vote_costs_nobody_his() {
     let mut cluster = SimCluster::new(Config::default(), 1, 4);
@@ -239,8 +240,8 @@ fn a_newcomer_that_dies_before_its_vote_costs_nobody_his() {
     assert!(why.kept.iter().any(|n| matches!(n.refusal, Refusal::StoreSilent { .. })), "{why:?}");
 }
 
-/// The store of a new replica dies after the replica became a voter, while the old replica still exists. The Region
-/// waits neither for this store nor for the timeout of the step, which is 20 min.
+/// The store of a new replica dies after the replica became a voter, while the old replica still exists. The
+/// Region waits neither for this store nor for the timeout of the step, which is 20 min.
 #[test]
 fn a_newcomer_that_dies_after_its_vote_holds_up_no_repair() {
     let mut cluster = SimCluster::new(quick_config(), 1, 5);
@@ -268,7 +269,8 @@ fn a_newcomer_that_dies_after_its_vote_holds_up_no_repair() {
     );
 }
 
-/// A surplus voter is removed only while enough other voters work. Otherwise, the operator ends with this reason.
+/// A surplus voter is removed only while enough other voters work. Otherwise, the operator ends with this
+/// reason.
 #[test]
 fn a_surplus_voter_stays_while_another_voter_is_unhealthy() {
     let mut cluster = SimCluster::new(Config::default(), 1, 4);
@@ -291,8 +293,8 @@ fn a_surplus_voter_stays_while_another_voter_is_unhealthy() {
     assert_eq!(cluster.region(1).meta.peer_on(StoreId(other)), None);
 }
 
-/// Region 1 is in a joint state without an operator. It demotes its leader on store 1 and promotes a new replica on
-/// store 4.
+/// Region 1 is in a joint state without an operator. It demotes its leader on store 1 and promotes a new
+/// replica on store 4.
 fn with_open_joint_state(stores: u64) -> SimCluster {
     let mut cluster = SimCluster::new(Config::default(), 1, stores);
     cluster.add_regions(&[(vec![1, 2, 3, 4], 10)]);
@@ -316,7 +318,8 @@ fn a_joint_state_that_nobody_owns_is_left() {
     assert!(matches!(first.steps[..], [Step::TransferLeader { .. }, Step::LeaveJoint { .. }]), "{first:?}");
 }
 
-/// The leader's store is being removed. So are the stores of all others that could take over, except one that is dead.
+/// The leader's store is being removed. So are the stores of all others that could take over, except one that
+/// is dead.
 #[test]
 fn a_joint_state_is_left_though_only_leaving_stores_can_lead() {
     let mut cluster = with_open_joint_state(5);

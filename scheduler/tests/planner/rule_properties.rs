@@ -2,8 +2,8 @@
 //!
 //! 1. A quiet cluster yields no operator.
 //! 2. A plan on a plan's result yields nothing.
-//! 3. No step lowers the healthy replicas below what the rules ask for, lowers isolation, or breaks a rule that held.
-//!    `step_check/mod.rs` defines these terms.
+//! 3. No step lowers the healthy replicas below what the rules ask for, lowers isolation, or breaks a rule
+//!    that held. `step_check/mod.rs` defines these terms.
 //! 4. Each Region that does not fit its rules has an operator or a reason.
 
 use crate::simulated::SimCluster;
@@ -35,7 +35,8 @@ struct RuleCase {
     uses_witnesses: bool,
     /// With little bandwidth, events meet running operators.
     bandwidth_mib: Option<u64>,
-    /// If this is set, all rules and the configuration keep replicas in different zones, with this isolation level.
+    /// If this is set, all rules and the configuration keep replicas in different zones, with this isolation
+    /// level.
     isolation_level: Option<&'static str>,
 }
 
@@ -160,12 +161,14 @@ fn label(cluster: &mut SimCluster, store: u64, (zone, disk, engine): LabelValues
     cluster.label(store, &labels);
 }
 
-/// The same case, in which all rules keep replicas in different zones. Half of these cases have an isolation level.
+/// The same case, in which all rules keep replicas in different zones. Half of these cases have an isolation
+/// level.
 fn with_zones(case: RuleCase) -> RuleCase {
     RuleCase { isolation_level: Some(if case.seed.is_multiple_of(2) { "zone" } else { "" }), ..case }
 }
 
-/// The same case, in which about half of the rules ask for witnesses. All turns with rules get one for a witness in addition.
+/// The same case, in which about half of the rules ask for witnesses. All turns with rules get one for a
+/// witness in addition.
 fn with_witnesses(mut case: RuleCase) -> RuleCase {
     let mut bits = case.seed;
     for turn in &mut case.turns {
@@ -380,8 +383,8 @@ fn no_witness_replaces_a_needed_copy_while_a_new_leader_reports_all_peers_as_pen
     assert!(!cluster.holds_any(5));
 }
 
-/// Two voters of the first Regions stand in for a rule that no store matches. The balance planned to move them, and moved a small
-/// Region back and forth to make room.
+/// Two voters of the first Regions stand in for a rule that no store matches. The balance planned to move
+/// them, and moved a small Region back and forth to make room.
 #[test]
 fn the_balance_ends_although_some_replicas_cannot_move() {
     let no_zone = LabelConstraint { key: "zone".to_owned(), op: ConstraintOp::NotExists, values: Vec::new() };

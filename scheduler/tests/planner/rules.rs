@@ -495,7 +495,8 @@ fn a_running_move_ends_when_new_rules_forbid_its_target() {
     });
 }
 
-/// The voters on stores 4 and 5 are misplaced, and one of them is to become the learner. Store 5 has just failed.
+/// The voters on stores 4 and 5 are misplaced, and one of them is to become the learner. Store 5 has just
+/// failed.
 #[test]
 fn a_replaced_voter_stays_as_the_learner_that_its_region_lacks() {
     for voters in [[1, 4, 5, 2], [1, 5, 4, 2]] {

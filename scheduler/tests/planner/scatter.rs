@@ -1,4 +1,5 @@
-//! Scattering: the Regions of a group are spread evenly over the stores, within the placement rules and the disks.
+//! Scattering: the Regions of a group are spread evenly over the stores, within the placement rules and the
+//! disks.
 
 use std::collections::BTreeMap;
 
@@ -184,7 +185,8 @@ fn store_limits_apply_to_regions_with_data_unless_the_client_skips_them() {
     assert!(!cluster.planner.is_scatter_queued(RegionId(refused)));
 }
 
-/// A table of 50 Regions with data on the stores 1 to 3, whose scatter was requested once. Other Regions make all stores equal.
+/// A table of 50 Regions with data on the stores 1 to 3, whose scatter was requested once. Other Regions make
+/// all stores equal.
 fn queued(config: Config) -> SimCluster {
     let mut cluster = SimCluster::new(config, 3, 6);
     let others = (0..50).map(|n| (vec![4 + n % 3, 4 + (n + 1) % 3, 4 + (n + 2) % 3], 96));

@@ -1,5 +1,5 @@
-//! Placement rules with witnesses. The simulated stores check each command: no witness gets the leadership or sends a snapshot,
-//! and enough voters keep their data.
+//! Placement rules with witnesses. The simulated stores check each command: no witness gets the leadership or
+//! sends a snapshot, and enough voters keep their data.
 
 use crate::simulated::SimCluster;
 use scheduler::{
@@ -328,8 +328,8 @@ fn a_merge_changes_both_the_role_and_the_witness_flag_of_a_peer() {
     cluster.run_until(30_000, "one Region is left", |c| c.regions.len() == 1);
 }
 
-/// The full replica of Region 3 leaves store 1 for the new store. Store 1 would then be the best store for the witness, but it
-/// keeps the peer that it has.
+/// The full replica of Region 3 leaves store 1 for the new store. Store 1 would then be the best store for
+/// the witness, but it keeps the peer that it has.
 #[test]
 fn a_scatter_does_not_plan_a_witness_for_the_store_of_a_full_replica() {
     let mut cluster =
@@ -367,7 +367,8 @@ fn a_forecast_elects_a_full_replica_when_the_leader_is_lost() {
     }
 }
 
-/// Unsafe recovery leaves this state if the witness has a newer log than the learner, and no other peer is left.
+/// Unsafe recovery leaves this state if the witness has a newer log than the learner, and no other peer is
+/// left.
 #[test]
 fn a_witness_that_is_the_only_voter_passes_the_leadership_to_a_learner() {
     let mut cluster = SimCluster::new(config(), 7, 3);

@@ -10,8 +10,9 @@ use crate::threads::{self, ThreadId};
 
 pub type Fd = i32;
 
-/// A descriptor that is always open and never ready. It stands for the pipe through which tokio receives signals, which
-/// is in a static. Real descriptors are lower, and the other simulated ones are higher and never used twice.
+/// A descriptor that is always open and never ready. It stands for the pipe through which tokio receives
+/// signals, which is in a static. Real descriptors are lower, and the other simulated ones are higher and
+/// never used twice.
 pub const INERT: Fd = 1 << 30;
 
 #[derive(Default)]
@@ -118,8 +119,8 @@ impl Kernel {
     }
 }
 
-/// Waits for changes, and fills `events` with them. Returns their number. It always lets other threads run, so that
-/// time passes while a runtime is busy.
+/// Waits for changes, and fills `events` with them. Returns their number. It always lets other threads run,
+/// so that time passes while a runtime is busy.
 pub fn poll(fd: Fd, events: &mut [libc::epoll_event], timeout: Option<Duration>) -> Result<usize, Errno> {
     let (poll, timeout) = kernel::with(|kernel| {
         let poll = kernel.descriptors.poll(fd)?;

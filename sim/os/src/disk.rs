@@ -1,4 +1,5 @@
-//! The disk of a host: the files as programs see them, and beside them the model that knows what a power cut leaves.
+//! The disk of a host: the files as programs see them, and beside them the model that knows what a power cut
+//! leaves.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -13,7 +14,8 @@ use crate::host::Crash;
 use crate::kernel::Errno;
 
 pub const CAPACITY_BYTES: u64 = 1 << 40;
-/// Files get space in whole blocks, so a write that fills the disk ends between two sectors. This is ext4's smallest size.
+/// Files get space in whole blocks, so a write that fills the disk ends between two sectors. This is ext4's
+/// smallest size.
 const BLOCK_BYTES: u64 = 1024;
 
 #[derive(Clone, Debug, Default)]
@@ -38,7 +40,8 @@ pub struct Trap {
     pub crash: Crash,
     /// The number of operations that still succeed.
     pub after: u32,
-    /// Counting begins when a file is created, renamed or removed, because the operations around that are rare.
+    /// Counting begins when a file is created, renamed or removed, because the operations around that are
+    /// rare.
     pub waits_for_name: bool,
 }
 
@@ -93,7 +96,7 @@ impl Storage {
         }
         let ((parent, name), inode) = (self.parent(path)?, self.nodes.len() as Inode);
         let (node, event) = match is_directory {
-            true => (Node::Directory(BTreeMap::new()), DiskEvent::NewFolder(inode)),
+            true => (Node::Directory(BTreeMap::new()), DiskEvent::NewDirectory(inode)),
             false => {
                 (Node::File { content: FileContent::default(), allocated: 0 }, DiskEvent::NewFile(inode))
             }

@@ -1,4 +1,5 @@
-//! A machine with an address, clocks and a disk, which runs one process at a time. Its methods are the faults.
+//! A machine with an address, clocks and a disk, which runs one process at a time. Its methods are the
+//! faults.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

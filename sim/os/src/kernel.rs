@@ -42,7 +42,8 @@ pub enum Event {
 
 struct Shared(RefCell<Option<Kernel>>);
 
-// SAFETY: only the real thread that holds `RUNNING` uses the kernel, either itself or as one of the simulated threads.
+// SAFETY: only the real thread that holds `RUNNING` uses the kernel, either itself or as one of the simulated
+// threads.
 unsafe impl Sync for Shared {}
 
 static KERNEL: Shared = Shared(RefCell::new(None));

@@ -1,8 +1,8 @@
-//! Stops the timers with which `parking_lot` decides to pass a lock on fairly. They are in a table that is indexed by
-//! memory addresses, so a history would depend on the build and on the log level.
+//! Stops the timers with which `parking_lot` decides to pass a lock on fairly. They are in a table that is
+//! indexed by memory addresses, so a history would depend on the build and on the log level.
 //!
-//! The timers start from the clock when the table grows, which happens only when a thread first uses it. So each thread
-//! uses it once at its start, while its clock shows a time that no simulation reaches.
+//! The timers start from the clock when the table grows, which happens only when a thread first uses it. So
+//! each thread uses it once at its start, while its clock shows a time that no simulation reaches.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -15,7 +15,8 @@ thread_local! {
 
 pub fn stop() {
     FALSE_TIME.set(Some(Duration::from_secs(1 << 40)));
-    // SAFETY: no lock has the address 0, and the closures do nothing. The first one keeps the thread from waiting.
+    // SAFETY: no lock has the address 0, and the closures do nothing. The first one keeps the thread from
+    // waiting.
     unsafe { park(0, || false, || {}, |_, _| {}, DEFAULT_PARK_TOKEN, None) };
     FALSE_TIME.set(None);
 }

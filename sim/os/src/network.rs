@@ -1,5 +1,5 @@
-//! TCP between hosts. A connection delivers its bytes in order. If a packet cannot pass, the sender repeats it at growing
-//! intervals, so an old connection can still deliver long after a new one.
+//! TCP between hosts. A connection delivers its bytes in order. If a packet cannot pass, the sender repeats
+//! it at growing intervals, so an old connection can still deliver long after a new one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};

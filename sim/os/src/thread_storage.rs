@@ -1,7 +1,7 @@
 //! Thread-local storage for simulated threads.
 //!
-//! Only the C library can set up such storage, and only for a real thread. So a donor thread starts, and then exits
-//! behind the library's back, which leaves its storage allocated and intact.
+//! Only the C library can set up such storage, and only for a real thread. So a donor thread starts, and then
+//! exits behind the library's back, which leaves its storage allocated and intact.
 
 use std::ffi::c_void;
 use std::mem::MaybeUninit;
@@ -36,8 +36,9 @@ fn run_donors() -> [pthread_t; DONORS] {
     type Start = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
     unsafe extern "C" fn donate(started: *mut c_void) -> *mut c_void {
         let syscall = real!(syscall: fn(c_long, c_long) -> c_long);
-        // SAFETY: `started` is an initialised semaphore that is never freed. The first call keeps the kernel from
-        // clearing the thread ID in the storage, and after the second, this thread no longer touches the storage.
+        // SAFETY: `started` is an initialised semaphore that is never freed. The first call keeps the kernel
+        // from clearing the thread ID in the storage, and after the second, this thread no longer touches the
+        // storage.
         unsafe {
             syscall(libc::SYS_set_tid_address, 0);
             libc::sem_post(started.cast());

@@ -1,4 +1,5 @@
-//! Simulated threads. Each is a coroutine with thread-local storage of its own, and they all run on one real thread.
+//! Simulated threads. Each is a coroutine with thread-local storage of its own, and they all run on one real
+//! thread.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -117,8 +118,8 @@ pub fn resume(id: ThreadId, wait: u64) -> bool {
         Some((thread.coroutine.take()?, thread.handle))
     });
     let Some((mut coroutine, handle)) = turn else { return false };
-    // SAFETY: on x86-64, a `pthread_t` is the thread's pointer to its storage. No real thread uses that of `handle`, a
-    // coroutine always runs with the same one, and this function uses none between the two calls.
+    // SAFETY: on x86-64, a `pthread_t` is the thread's pointer to its storage. No real thread uses that of
+    // `handle`, a coroutine always runs with the same one, and this function uses none between the two calls.
     let result = unsafe {
         let own = libc::pthread_self();
         thread_storage::switch_to(handle);
@@ -138,8 +139,8 @@ pub fn resume(id: ThreadId, wait: u64) -> bool {
     true
 }
 
-/// Waits until the calling thread is woken, or for `timeout` of true time. Returns whether it was woken. If its process
-/// has ended, it never returns.
+/// Waits until the calling thread is woken, or for `timeout` of true time. Returns whether it was woken. If
+/// its process has ended, it never returns.
 pub fn wait(timeout: Option<Duration>) -> bool {
     let Role::Simulated(id, yielder) = ROLE.get() else { unreachable!("only simulated threads wait") };
     kernel::with(|kernel| {
@@ -227,7 +228,8 @@ impl Kernel {
         self.threads.all[current().expect("a simulated thread")].host
     }
 
-    /// The threads never run again. Their stacks are not unwound, because a killed process runs no destructors.
+    /// The threads never run again. Their stacks are not unwound, because a killed process runs no
+    /// destructors.
     pub fn end_threads(&mut self, host: Host) {
         self.threads
             .all

@@ -1,4 +1,5 @@
-//! A drain ends, or PD names what blocks it. Once the faults are over, only the loss of a whole zone may block one.
+//! A drain ends, or PD names what blocks it. Once the faults are over, only the loss of a whole zone may
+//! block one.
 
 use std::time::Duration;
 

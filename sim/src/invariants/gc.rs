@@ -1,5 +1,6 @@
-//! The safe points never fall. The transaction safe point never passes a barrier that was granted, until its TTL is over in
-//! true time, nor a running transaction. The GC safe point never passes the transaction safe point.
+//! The safe points never fall. The transaction safe point never passes a barrier that was granted, until its
+//! TTL is over in true time, nor a running transaction. The GC safe point never passes the transaction safe
+//! point.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -74,8 +75,8 @@ impl Service {
         }
     }
 
-    /// A request that has failed may have raised the barrier all the same, so a safe point above the granted one is compared
-    /// with the barrier that PD has.
+    /// A request that has failed may have raised the barrier all the same, so a safe point above the granted
+    /// one is compared with the barrier that PD has.
     async fn check(&self, world: &World, safe_point: u64) {
         let (name, until) = (self.name, self.held_until.get());
         if safe_point <= self.granted.get() || sim_os::now() >= until {

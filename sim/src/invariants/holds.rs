@@ -1,5 +1,6 @@
-//! A hold is granted completely or not at all, and lasts until it expires or its own holder ends it. Several people hold
-//! overlapping stores concurrently and stop them, while `stops` checks that the Regions keep serving.
+//! A hold is granted completely or not at all, and lasts until it expires or its own holder ends it. Several
+//! people hold overlapping stores concurrently and stop them, while `stops` checks that the Regions keep
+//! serving.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +81,8 @@ pub async fn check(world: &'static World) {
     tokio::join!(join_all(people), Box::pin(reader), Box::pin(failures), Box::pin(writes));
 }
 
-/// Succeeds once all stores have registered, and there are several Regions that survive the failure of a store.
+/// Succeeds once all stores have registered, and there are several Regions that survive the failure of a
+/// store.
 async fn prepare(world: &World) -> Option<Stores> {
     let regions = scan(world, world.likely_leader()).await?;
     regions.iter().all(|region| voters(region) >= REPLICAS).then_some(())?;
@@ -97,7 +99,8 @@ async fn prepare(world: &World) -> Option<Stores> {
 }
 
 impl Scene {
-    /// Asks for a hold. If it is granted, mostly stops the stores and ends it, and otherwise leaves it to expire.
+    /// Asks for a hold. If it is granted, mostly stops the stores and ends it, and otherwise leaves it to
+    /// expire.
     async fn maintain(&self, by: &str) {
         let (selector, stores) = self.select();
         let is_abandoned = percent(25);
@@ -134,7 +137,8 @@ impl Scene {
             let verdict = self.send(&format!("GET /pd/api/v2/ok-to-stop?stores={selector}"), "").await;
             may_stop = verdict.is_some_and(|(_, text)| text.contains(r#""ok":true"#));
         }
-        // A merge that has begun needs every replica for a moment. Not everybody waits longer, until the leaders have left.
+        // A merge that has begun needs every replica for a moment. Not everybody waits longer, until the
+        // leaders have left.
         self.world.endure(millis(1_000, 4_000)).await;
         let length = millis(7_000, 14_000).min(until.saturating_sub(sim_os::now()));
         if may_stop && !length.is_zero() && self.world.phase() == Phase::Faults {
@@ -157,8 +161,8 @@ impl Scene {
         (stores.iter().map(u64::to_string).collect::<Vec<_>>().join(","), stores)
     }
 
-    /// Sometimes names all stores, and so those of all other holders. If `may_return`, a request for the hold may still be
-    /// under way.
+    /// Sometimes names all stores, and so those of all other holders. If `may_return`, a request for the hold
+    /// may still be under way.
     async fn release(&self, by: &str, selector: &str, may_return: bool) {
         let all = self.stores.keys().map(u64::to_string).collect::<Vec<_>>().join(",");
         let (selector, parameter) =
@@ -177,8 +181,8 @@ impl Scene {
         self.claims.borrow_mut().get_mut(by).map(change);
     }
 
-    /// Repeats a request until its outcome is known. Returns the status, when the last one was sent, and whether there were
-    /// earlier ones.
+    /// Repeats a request until its outcome is known. Returns the status, when the last one was sent, and
+    /// whether there were earlier ones.
     async fn insist(&self, request: &str, body: &str) -> (u16, Duration, bool) {
         let mut is_repeated = false;
         loop {

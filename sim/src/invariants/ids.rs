@@ -1,4 +1,5 @@
-//! IDs never repeat. Each one is reserved before it is given, because otherwise the next leader could give it again.
+//! IDs never repeat. Each one is reserved before it is given, because otherwise the next leader could give it
+//! again.
 
 use std::cell::Cell;
 

@@ -1,9 +1,9 @@
-//! The keys of a client lease stay for its TTL after the last acknowledged renewal was sent. They end together, and they
-//! do end.
+//! The keys of a client lease stay for its TTL after the last acknowledged renewal was sent. They end
+//! together, and they do end.
 
 use std::time::Duration;
 
-use models::etcd::{Answer, Operation};
+use models::etcd::{Operation, Reply};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
@@ -61,7 +61,7 @@ async fn create(world: &World, ttl: i64) -> Option<i64> {
 async fn renew(world: &World, node: &Node, id: i64) -> Option<()> {
     let response =
         world.attempt(client_of(node).execute(Operation::KeepAlive(LeaseKeepAliveRequest { id }))).await;
-    matches!(response, Some(Answer::KeepAlive(response)) if response.ttl > 0).then_some(())
+    matches!(response, Some(Reply::KeepAlive(response)) if response.ttl > 0).then_some(())
 }
 
 /// Renews a lease for a while, and watches over its keys until they are gone.

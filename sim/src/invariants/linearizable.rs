@@ -1,12 +1,13 @@
-//! Reads and writes of etcd's API are linearizable, no acknowledged change is lost, and wrong input changes nothing.
+//! Reads and writes of etcd's API are linearizable, no acknowledged change is lost, and wrong input changes
+//! nothing.
 //!
-//! One watch collects the history of the keys. Revisions order all operations, so each response must be the one that
-//! this history gives at its revision.
+//! One watch collects the history of the keys. Revisions order all operations, so each response must be the
+//! one that this history gives at its revision.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use models::etcd::{Answer, EtcdClient, History, Operation, Random, Recorder};
+use models::etcd::{EtcdClient, History, Operation, Random, Recorder, Reply};
 use proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest, WatchCreateRequest};
 use proto::mvccpb::Event;
 use tokio::time::sleep;
@@ -116,16 +117,16 @@ async fn operate(world: &World, keys: &Keys) {
 /// Compacts up to the revision that the history's watch has reached.
 async fn compact(world: &World, keys: &Keys, node: &Node) -> Option<()> {
     let request = CompactionRequest { revision: keys.watched_revision(), physical: percent(50) };
-    let answer = world.attempt(client_of(node).execute(Operation::Compact(request))).await?;
+    let response = world.attempt(client_of(node).execute(Operation::Compact(request))).await?;
     // The refusal means that an earlier attempt has succeeded.
-    matches!(answer, Answer::Compact(_) | Answer::Refused(Code::OutOfRange, _)).then_some(())
+    matches!(response, Reply::Compact(_) | Reply::Refused(Code::OutOfRange, _)).then_some(())
 }
 
 /// Returns the revision in the response, unless the operation has failed or its outcome is unknown.
 async fn execute(world: &World, keys: &Keys, node: &Node, operation: &Operation) -> Option<i64> {
     let executed = async {
-        let answer = world.attempt(client_of(node).execute(operation.clone())).await;
-        answer.unwrap_or(Answer::Refused(Code::DeadlineExceeded, String::new()))
+        let response = world.attempt(client_of(node).execute(operation.clone())).await;
+        response.unwrap_or(Reply::Refused(Code::DeadlineExceeded, String::new()))
     };
     keys.recorder
         .record(operation.clone(), Box::pin(executed))

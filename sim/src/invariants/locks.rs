@@ -70,7 +70,8 @@ async fn abandon_once(world: &World, holder: &Holder) {
 /// Each round has its own lease, so that a late request of an earlier one cannot unlock it.
 async fn hold_once(world: &World, holder: &Holder) {
     let locks = |node: &Node| LockClient::new(node.channel.clone());
-    // PD chooses the ID. Otherwise, a late grant could revive the revoked lease, and a late call could lock with it for ever.
+    // PD chooses the ID. Otherwise, a late grant could revive the revoked lease, and a late call could lock
+    // with it for ever.
     let asked = LeaseGrantRequest { id: 0, ttl: TTL_S };
     let lease =
         world.repeat(async |node| world.call(client_of(node).lease().lease_grant(asked)).await.ok()).await.id;

@@ -28,7 +28,8 @@ use tokio::task::{JoinHandle, spawn_local};
 use crate::chance::percent;
 use crate::world::World;
 
-/// Starts the clients, which end with their final checks. Those that cost many calls take part only in some runs.
+/// Starts the clients, which end with their final checks. Those that cost many calls take part only in some
+/// runs.
 pub fn start(world: &'static World) -> Vec<(&'static str, JoinHandle<()>)> {
     one_leader::check_leases(world);
     if world.plan.has_holds {

@@ -1,5 +1,5 @@
-//! Only a fault or the operator ends a process. Nothing panics, and every start succeeds unless the disk has no
-//! space at all.
+//! Only a fault or the operator ends a process. Nothing panics, and every start succeeds unless the disk has
+//! no space at all.
 
 use std::mem::take;
 use std::panic::PanicHookInfo;

@@ -1,5 +1,5 @@
-//! At most one member answers as leader. After every step of any thread, at most one lease holds by its owner's clock. And no
-//! member serves a leader's call that was sent after a later leader had got its lease.
+//! At most one member responds as leader. After every step of any thread, at most one lease holds by its
+//! owner's clock. And no member serves a leader's call that was sent after a later leader had got its lease.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Each drill pauses the service no longer than its bound, causes no needless election, and is explained by an event.
+//! Each drill pauses the service no longer than its bound, causes no needless election, and is explained by
+//! an event.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::world::{Phase, World};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(40);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A group must have been healthy for this long before a drill, so that connections that an earlier one broke are replaced.
+/// A group must have been healthy for this long before a drill, so that connections that an earlier one broke
+/// are replaced.
 const SETTLED_AFTER: Duration = Duration::from_secs(6);
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
 /// The time for a leader to record an event.
@@ -122,7 +124,8 @@ async fn count_leaders(world: &World, meter: &Meter) {
     }
 }
 
-/// Waits until the member leads, so that the probes measure the group and not how fast a client finds its leader.
+/// Waits until the member leads, so that the probes measure the group and not how fast a client finds its
+/// leader.
 async fn turn(world: &World, node: &Node) -> bool {
     loop {
         sleep(PROBE_INTERVAL).await;

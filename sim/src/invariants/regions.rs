@@ -1,5 +1,5 @@
-//! Regions never overlap, and in the end they leave no gap. A member never answers with an older epoch than before, and a
-//! follower is at most 1 s behind or refuses to answer.
+//! Regions never overlap, and in the end they leave no gap. A member never responds with an older epoch than
+//! before, and a follower is at most 1 s behind or refuses to respond.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::world::World;
 const LAG_MAX: Duration = Duration::from_millis(1_020);
 const PACE: Duration = Duration::from_millis(400);
 
-/// A scan that some member has answered.
+/// A scan that some member has responded to.
 struct Scan {
     received: Duration,
     /// The leader's term. Routes bypass Raft, so the next leader may know less.
@@ -51,7 +51,7 @@ pub async fn check(world: &'static World) {
 }
 
 async fn client(world: &World, node: &'static Node, scans: &RefCell<Vec<Scan>>) {
-    let (mut start, mut answered) = (0, Vec::new());
+    let (mut start, mut responded) = (0, Vec::new());
     let led_term = || world.leader().map(|(_, term)| term);
     while world.think(PACE).await && !node.is_gone() {
         let (sent, term, started) = (sim_os::now(), led_term(), node.state.lock().starts);
@@ -64,9 +64,9 @@ async fn client(world: &World, node: &'static Node, scans: &RefCell<Vec<Scan>>) 
 
         // The file of Regions is not synced, so a new process may know less.
         if std::mem::replace(&mut start, node.state.lock().starts) != start || start != started {
-            answered.clear();
+            responded.clear();
         }
-        check!(older_than(&answered).is_none(), "{} went back to {:?}", node.name, older_than(&answered));
+        check!(older_than(&responded).is_none(), "{} went back to {:?}", node.name, older_than(&responded));
         let (term, mut scans) = (term.filter(|term| Some(*term) == led_term()), scans.borrow_mut());
         let by_leader = world.leader().is_some_and(|(leader, _)| std::ptr::eq(leader, node));
         let earlier =
@@ -74,8 +74,8 @@ async fn client(world: &World, node: &'static Node, scans: &RefCell<Vec<Scan>>) 
         let behind = earlier.and_then(|scan| older_than(&scan.regions));
         check!(behind.is_none(), "{} is more than {LAG_MAX:?} behind with {behind:?}", node.name);
         if start == started {
-            let new: Vec<_> = regions.iter().filter(|region| !answered.contains(*region)).cloned().collect();
-            answered.extend(new);
+            let new: Vec<_> = regions.iter().filter(|region| !responded.contains(*region)).cloned().collect();
+            responded.extend(new);
         }
         scans.extend(by_leader.then(|| Scan { received: sim_os::now(), term, regions }));
         report::checked("Region scans", 1);

@@ -1,5 +1,5 @@
-//! No step of an operator leaves a Region with fewer voters than the rules ask for, or with fewer zones. In the end, every
-//! Region has its voters.
+//! No step of an operator leaves a Region with fewer voters than the rules ask for, or with fewer zones. In
+//! the end, every Region has its voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;

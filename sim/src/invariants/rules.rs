@@ -1,4 +1,5 @@
-//! A change of placement rules is applied completely or not at all, and one that was acknowledged is never lost.
+//! A change of placement rules is applied completely or not at all, and one that was acknowledged is never
+//! lost.
 
 use std::time::Duration;
 

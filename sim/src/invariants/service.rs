@@ -1,5 +1,5 @@
-//! A healthy majority keeps serving, whatever is wrong with the other members. After the last fault, every member catches
-//! up and serves.
+//! A healthy majority keeps serving, whatever is wrong with the other members. After the last fault, every
+//! member catches up and serves.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,9 +20,11 @@ use crate::node::{Kind, Node};
 use crate::report::{self, check, violation};
 use crate::world::{Phase, World};
 
-/// The longest time without service while a majority is healthy, and the time to recover after the last fault.
+/// The longest time without service while a majority is healthy, and the time to recover after the last
+/// fault.
 const OUTAGE_MAX: Duration = Duration::from_secs(5);
-/// Added for each second by which timeouts have grown: one for a restarted member's promise, and two for each of two elections.
+/// Added for each second by which timeouts have grown: one for a restarted member's promise, and two for each
+/// of two elections.
 const PER_EXTENSION: u32 = 5;
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -106,7 +108,8 @@ async fn serves(world: &World, node: &Node) -> bool {
         && client_of(node).put("probe", "").await.is_ok()
 }
 
-/// Succeeds if the member serves a lookup. With stores it may lack the Region, because they report a split in two parts.
+/// Succeeds if the member serves a lookup. With stores it may lack the Region, because they report a split in
+/// two parts.
 pub async fn look_up(world: &World, node: &Node) -> Option<()> {
     let was_bootstrapped = world.is_bootstrapped.load(Relaxed);
     let request = GetRegionRequest { header: world.header().await, ..Default::default() };
@@ -119,13 +122,14 @@ pub async fn look_up(world: &World, node: &Node) -> Option<()> {
     is_served.then_some(())
 }
 
-/// The majority that has been healthy for longest, with that time. It must be one in the newest membership, and in each
-/// that its members know, because they may not have learned of a change before the others failed.
+/// The majority that has been healthy for longest, with that time. It must be one in the newest membership,
+/// and in each that its members know, because they may not have learned of a change before the others failed.
 fn healthy_majority(world: &World) -> Option<(Duration, Vec<&'static str>)> {
     let members: Vec<_> =
         world.nodes(Kind::Member).into_iter().filter_map(|node| Some((node, node.status()?))).collect();
     let (_, newest) = members.iter().max_by_key(|(_, status)| status.applied)?;
-    // Clients must also reach the leader, because leadership stays with one that its stores reach. A drill covers the rest.
+    // Clients must also reach the leader, because leadership stays with one that its stores reach. A drill
+    // covers the rest.
     let leader_reachable_since =
         world.leader().map_or(Duration::ZERO, |(node, _)| world.link_healthy_since(world.clients, node.host));
     let majorities = (1..1u32 << members.len()).filter_map(|chosen| {

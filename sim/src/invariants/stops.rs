@@ -1,7 +1,7 @@
 //! "May stop" is a promise: while stores are stopped under granted holds, every Region accepts writes.
 //!
-//! Another store's failure excuses an outage only if PD could not yet know of it when it granted one of those holds. Nothing
-//! that happens to PD is an excuse, because Regions serve without it.
+//! Another store's failure excuses an outage only if PD could not yet know of it when it granted one of those
+//! holds. Nothing that happens to PD is an excuse, because Regions serve without it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,7 +71,8 @@ impl Stops {
         self.failure.set(known_from);
     }
 
-    /// Returns whether an outage would be excused now. Each change calls it first, so that no excuse is missed.
+    /// Returns whether an outage would be excused now. Each change calls it first, so that no excuse is
+    /// missed.
     fn note_excuse(&self) -> bool {
         let first = self.asked.borrow().values().min().copied();
         let is_excused = first.is_none_or(|asked| self.failure.get().is_some_and(|known| asked <= known));

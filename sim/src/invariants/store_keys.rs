@@ -1,4 +1,5 @@
-//! The stores lose no acknowledged key and return no outdated value, through splits, merges and moving replicas.
+//! The stores lose no acknowledged key and return no outdated value, through splits, merges and moving
+//! replicas.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ struct Written {
     /// The last one that was acknowledged or read. Empty if there is none.
     acknowledged: String,
     /// A write without a response may take effect at any later time.
-    unanswered: Vec<String>,
+    outstanding: Vec<String>,
 }
 
 /// A key of any writer, from the range that is in use now.
@@ -31,8 +32,8 @@ pub fn any_key(world: &World) -> String {
     key(world, rand::random_range(0..WRITERS))
 }
 
-/// Each writer has its own keys, which lie between those of the others. The range in use jumps, so that busy Regions
-/// become idle.
+/// Each writer has its own keys, which lie between those of the others. The range in use jumps, so that busy
+/// Regions become idle.
 fn key(world: &World, writer: usize) -> String {
     let jumps = sim_os::now().div_duration_f64(world.plan.hot_range_stay) as usize;
     let place = (jumps * JUMP + rand::random_range(0..world.plan.hot_keys)) % KEYS_PER_WRITER;
@@ -81,7 +82,7 @@ async fn write(world: &World, pd: &Client, key: &str, written: &mut Written) -> 
         report::checked("store writes", 1);
         Some(())
     } else {
-        written.unanswered.push(value.trim().to_owned());
+        written.outstanding.push(value.trim().to_owned());
         None
     }
 }
@@ -93,8 +94,8 @@ async fn read(world: &World, pd: &Client, key: &str, written: &mut Written) -> O
     let response =
         response.filter(|response| response.region_error.is_none() && response.error.is_empty())?;
     let value = String::from_utf8_lossy(&response.value).trim().to_owned();
-    if let Some(late) = written.unanswered.iter().position(|unanswered| *unanswered == value) {
-        written.acknowledged = written.unanswered.swap_remove(late);
+    if let Some(late) = written.outstanding.iter().position(|outstanding| *outstanding == value) {
+        written.acknowledged = written.outstanding.swap_remove(late);
     }
     check!(value == written.acknowledged, "{key} is {value:?} after {written:?}");
     report::checked("store reads", 1);

@@ -1,5 +1,6 @@
-//! Timestamps strictly increase over any failover, and none is given twice. They stay below the stored bound, from which
-//! the next leader starts. Each member has a client that keeps asking it, as one would that has not heard of a new leader.
+//! Timestamps strictly increase over any failover, and none is given twice. They stay below the stored bound,
+//! from which the next leader starts. Each member has a client that keeps asking it, as one would that has
+//! not heard of a new leader.
 
 use std::time::Duration;
 
@@ -27,19 +28,24 @@ pub async fn check(world: &'static World) {
     world.at_each_member(|node| client(world, node, checker, pace)).await;
     let question = checker.ask();
     let last = world.repeat(async |node| world.attempt(ask(world, node, &mut None, 100_000)).await?).await;
-    check!(checker.answer(&question, last) == 0, "{question:?} got {last:?}");
+    check!(checker.respond(&question, last) == 0, "{question:?} got {last:?}");
 }
 
 async fn client(world: &World, node: &Node, checker: &TimestampChecker, pace: Duration) {
     let (mut stream, mut bound_ns) = (None, 0);
     while world.think(if stream.is_some() { pace } else { REJECTED_PAUSE }).await && !node.is_gone() {
-        // Large counts exhaust a millisecond, which moves timestamps ahead of the clock and towards their bound.
+        // Large counts exhaust a millisecond, which moves timestamps ahead of the clock and towards their
+        // bound.
         let count =
             if percent(10) { rand::random_range(100_000..1 << 18) } else { rand::random_range(1..10) };
         let question = checker.ask();
         match world.attempt(ask(world, node, &mut stream, count)).await.flatten() {
             Some(range) => {
-                check!(checker.answer(&question, range) == 0, "{} gave {range:?} to {question:?}", node.name);
+                check!(
+                    checker.respond(&question, range) == 0,
+                    "{} gave {range:?} to {question:?}",
+                    node.name
+                );
                 let given_ns = range.last.physical_ms.cast_unsigned() * 1_000_000;
                 if given_ns >= bound_ns
                     && let Some(stored) = world.stored(node, Keys::timestamp).await
@@ -49,7 +55,7 @@ async fn client(world: &World, node: &Node, checker: &TimestampChecker, pace: Du
                 }
                 report::checked("timestamps", 1);
             }
-            None => checker.no_answer(&question),
+            None => checker.no_response(&question),
         }
     }
 }

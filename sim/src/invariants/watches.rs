@@ -1,5 +1,5 @@
-//! A watch misses and repeats no event, and its progress never goes back. If it requires a leader, it does not stay open
-//! on a member that no longer gets the changes.
+//! A watch misses and repeats no event, and its progress never goes back. If it requires a leader, it does
+//! not stay open on a member that no longer gets the changes.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -21,11 +21,11 @@ use crate::chance::{millis, percent};
 use crate::report::{self, check, violation};
 use crate::world::World;
 
-/// How long a member may report the same old revision. It ends the stream after 3 s without a leader, and needs 1 s more
-/// to notice that its state hangs.
+/// How long a member may report the same old revision. It ends the stream after 3 s without a leader, and
+/// needs 1 s more to notice that its state hangs.
 const STUCK_MAX: Duration = Duration::from_secs(6);
 /// A client moves to another member after this many requests for progress without a response.
-const UNANSWERED_MAX: usize = 20;
+const OUTSTANDING_MAX: usize = 20;
 
 /// A watch that is resumed as etcd's client does it.
 pub struct Watcher {
@@ -86,7 +86,7 @@ impl Watcher {
         let (leaves_at, patience) = (sim_os::now() + millis(2_000, 40_000), millis(100, 500));
         // For each request for progress, its time and the newest revision that any client had seen.
         let (mut asked, mut behind_since) = (VecDeque::new(), None);
-        while sim_os::now() < leaves_at && asked.len() < UNANSWERED_MAX {
+        while sim_os::now() < leaves_at && asked.len() < OUTSTANDING_MAX {
             let Ok(response) = timeout(patience, responses.message()).await else {
                 asked.push_back((sim_os::now(), keys.recorder.newest()));
                 send(RequestUnion::ProgressRequest(WatchProgressRequest {}))?;
@@ -111,7 +111,7 @@ impl Watcher {
                 );
                 self.request.start_revision = revision + 1;
                 report::checked("watch progress", 1);
-                // A member may skip requests, so this one was sent no later than the one that it answers.
+                // A member may skip requests, so this one was sent no later than the one that it responds to.
                 let (at, newest) = asked.pop_front()?;
                 behind_since = behind_since.filter(|_| revision < next).or((revision < newest).then_some(at));
                 let stuck = behind_since.map_or(Duration::ZERO, |since| at.saturating_sub(since));

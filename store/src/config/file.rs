@@ -169,7 +169,8 @@ impl FileConfig {
         toml::from_str(text).map_err(|error| ConfigError(error.to_string().trim_end().to_owned()))
     }
 
-    /// The stores of the `[[store]]` sections, or the one of `server` and `storage`. Flags or defaults can complete it.
+    /// The stores of the `[[store]]` sections, or the one of `server` and `storage`. Flags or defaults can
+    /// complete it.
     pub fn stores(&self) -> Result<Vec<StoreConfig>, ConfigError> {
         let capacity = self.raftstore.capacity.map_or(0, |size| size.0);
         if !self.store.is_empty() {

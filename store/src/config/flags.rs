@@ -7,10 +7,11 @@ use proto::metapb::StoreLabel;
 
 use super::{ConfigError, FileConfig, NodeConfig, StoreConfig, Tuning, parse_duration, parse_size};
 
-/// A TiKV-style store that replicates Regions with Raft, serves the raw key-value API, and is scheduled by PD.
+/// A TiKV-style store that replicates Regions with Raft, serves the raw key-value API, and is scheduled by
+/// PD.
 ///
-/// To run several stores in one process, pass comma-separated lists to --addr, --data-dir and similar flags, or add
-/// [[store]] sections to the configuration file. Flags override the file.
+/// To run several stores in one process, pass comma-separated lists to --addr, --data-dir and similar flags,
+/// or add [[store]] sections to the configuration file. Flags override the file.
 #[derive(Clone, Debug, Default, Parser)]
 #[command(name = "store", version)]
 pub struct Flags {
@@ -35,8 +36,8 @@ pub struct Flags {
     /// HTTP address for /ready, /status, /metrics, /regions and /config [default: none]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     pub status_addr: Vec<String>,
-    /// For debugging: show all stored keys and values at the status address, below /kv. If the file gives roles, only
-    /// clients with the role read see them
+    /// For debugging: show all stored keys and values at the status address, below /kv. If the file gives
+    /// roles, only clients with the role read see them
     #[arg(long)]
     pub status_data: bool,
     /// Data directory, which is created if it is missing [default: ./store-data]
@@ -57,7 +58,8 @@ pub struct Flags {
     /// Interval of store heartbeats [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub store_heartbeat_interval: Option<Duration>,
-    /// Interval of Region heartbeats [default: 60s]. A change of peers, range or leader is reported immediately
+    /// Interval of Region heartbeats [default: 60s]. A change of peers, range or leader is reported
+    /// immediately
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub region_heartbeat_interval: Option<Duration>,
     /// A peer that is silent for this long is reported to PD as down [default: 10m]
@@ -230,9 +232,9 @@ mod tests {
     #[test]
     fn a_file_of_another_editor_gives_the_same() {
         const TEXT: &str = "[server]\naddr = '1.2.3.4:20160'\n[server.labels]\nzone = 'z1'\n";
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let read_as = |bytes: Vec<u8>| {
-            let path = folder.path().join("store.toml");
+            let path = directory.path().join("store.toml");
             std::fs::write(&path, bytes).unwrap();
             Flags { config: Some(path), ..Flags::default() }.config()
         };

@@ -1,5 +1,5 @@
-//! Configuration of a node. Flags override the TOML file, and the file overrides the defaults. Settings that TiKV also
-//! has are named as in TiKV.
+//! Configuration of a node. Flags override the TOML file, and the file overrides the defaults. Settings that
+//! TiKV also has are named as in TiKV.
 
 mod file;
 mod flags;
@@ -186,7 +186,8 @@ fn check_address(name: &str, address: &str) -> Result<(), ConfigError> {
     }
 }
 
-/// Whether this is a host name or an IP address. IPv6 addresses need brackets, and an empty host is a wildcard.
+/// Whether this is a host name or an IP address. IPv6 addresses need brackets, and an empty host is a
+/// wildcard.
 fn is_host(host: &str) -> bool {
     if let Some(address) = host.strip_prefix('[') {
         return address.strip_suffix(']').is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
@@ -194,8 +195,8 @@ fn is_host(host: &str) -> bool {
     host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
-/// Rejects a wildcard as the advertised address, as TiKV does. If PD gave it out, stores and clients would connect to their
-/// own machine.
+/// Rejects a wildcard as the advertised address, as TiKV does. If PD gave it out, stores and clients would
+/// connect to their own machine.
 fn check_reachable(store: &StoreConfig) -> Result<(), ConfigError> {
     let address = &store.advertise_addr;
     if tls::is_wildcard(address) {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, de};
 
-/// A size in bytes, read from `"96MiB"`, `"64KB"` or a plain number of bytes. As in TiKV, 1 KB is 1,024 bytes.
+/// A size in bytes, read from `"96MiB"`, `"64KB"` or a plain number of bytes. As in TiKV, 1 KB is 1,024
+/// bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadableSize(pub u64);
 

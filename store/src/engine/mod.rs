@@ -10,8 +10,8 @@ use bytes::Bytes;
 pub use self::map::MapEngine;
 pub use disk::Batch;
 
-/// Most keys in one batch. A larger batch would delay the writes of all other Regions, so the engine refuses it.
-/// Callers must split their batches.
+/// Most keys in one batch. A larger batch would delay the writes of all other Regions, so the engine refuses
+/// it. Callers must split their batches.
 pub const MAX_BATCH_KEYS: usize = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,8 @@ pub trait Engine: Send + Sync + 'static {
     fn bytes_on_disk(&self) -> io::Result<u64>;
 }
 
-/// Removes all keys of `[start, end)` in several batches. This is not atomic, but can be repeated after a failure.
+/// Removes all keys of `[start, end)` in several batches. This is not atomic, but can be repeated after a
+/// failure.
 pub fn clear(engine: &dyn Engine, start: &[u8], end: &[u8]) -> io::Result<()> {
     let mut from = start.to_vec();
     loop {

@@ -63,13 +63,13 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_buckets_of_a_region_are_reported_if_the_configuration_asks_for_them() {
         let mut pd = FakePd::start().await;
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let tuning = Tuning {
             bucket_bytes: Some(1 << 20),
             bucket_report: Duration::from_millis(100),
             ..Tuning::default()
         };
-        let node = pd.start_node(folder.path(), tuning).await;
+        let node = pd.start_node(directory.path(), tuning).await;
         let region = tokio::time::timeout(TIMEOUT, pd.region_heartbeat()).await.unwrap().region.unwrap();
         let report = tokio::time::timeout(TIMEOUT, pd.bucket_report()).await.unwrap();
         let buckets = report.buckets.unwrap();

@@ -19,8 +19,8 @@ pub struct LeaderView {
     pub down: Vec<PeerStats>,
     /// Peers that need a snapshot.
     pub pending: Vec<metapb::Peer>,
-    /// Every peer has answered the leader within an election timeout, and all have the whole log. The group can then
-    /// sleep.
+    /// Every peer has responded to the leader within an election timeout, and all have the whole log. The
+    /// group can then sleep.
     pub settled: bool,
     /// This peer does not lead yet, but will in a moment.
     pub successor: bool,
@@ -48,15 +48,15 @@ impl LeaderView {
                 }
             };
             let Some(progress) = status.progress.iter().find(|progress| progress.id == peer.id) else {
-                // The peer was added after the status was written, so it has no data yet. If it were not reported as
-                // pending, PD would take it for a full replica. PD could then let it vote, or remove another peer
-                // because of it.
+                // The peer was added after the status was written, so it has no data yet. If it were not
+                // reported as pending, PD would take it for a full replica. PD could then let it vote, or
+                // remove another peer because of it.
                 pending.push(*peer);
                 settled = false;
                 continue;
             };
-            // Silence counts only from when this leader first knew of the peer. A new peer has never sent a message,
-            // but it is not down.
+            // Silence counts only from when this leader first knew of the peer. A new peer has never sent a
+            // message, but it is not down.
             let silent = Duration::from_millis(progress.heard_ms).min(now.duration_since(since));
             if silent >= max_down {
                 down.push(PeerStats { peer: Some(*peer), down_seconds: silent.as_secs() });
@@ -70,8 +70,8 @@ impl LeaderView {
         Self { region, term: status.term, applied: status.applied, down, pending, settled, successor: false }
     }
 
-    /// The view of a Region that was just split off on this store and will have its leader here in a moment. It is
-    /// reported at once, so that PD can already name it to clients.
+    /// The view of a Region that was just split off on this store and will have its leader here in a moment.
+    /// It is reported at once, so that PD can already name it to clients.
     pub fn successor(region: Arc<metapb::Region>) -> Self {
         let term = raft_core::BOOTSTRAP_INDEX;
         Self {
@@ -103,8 +103,8 @@ mod tests {
     const MAX_DOWN: Duration = Duration::from_secs(20);
     const ELECTION: Duration = Duration::from_secs(5);
 
-    /// The status of a leader. Each other peer is (ID, matched index, ms since its last message, whether a snapshot is in
-    /// transit).
+    /// The status of a leader. Each other peer is (ID, matched index, ms since its last message, whether a
+    /// snapshot is in transit).
     fn status(others: &[(u64, u64, u64, bool)]) -> GroupStatus {
         let mut status =
             GroupStatus { id: 3, role: Role::Leader, term: 6, first: 50, last: 90, ..GroupStatus::default() };

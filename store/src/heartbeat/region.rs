@@ -16,8 +16,8 @@ use crate::operator;
 use crate::region::{Peer, Stage};
 use crate::{RegionId, StoreCore};
 
-/// Interval between two checks of all Regions. Changes without a signal, such as a new leader or a peer that has caught
-/// up, are noticed this late at most.
+/// Interval between two checks of all Regions. Changes without a signal, such as a new leader or a peer that
+/// has caught up, are noticed this late at most.
 const LOOK: Duration = Duration::from_millis(200);
 
 struct Led {
@@ -25,13 +25,14 @@ struct Led {
     /// When this leader first knew of each other peer.
     known_since: Vec<(u64, Instant)>,
     applied: u64,
-    /// When the last heartbeat was sent, in seconds since 1970. The next one reports the reads and writes since then.
+    /// When the last heartbeat was sent, in seconds since 1970. The next one reports the reads and writes
+    /// since then.
     reported_at: u64,
 }
 
 type LedRegions = HashMap<RegionId, Led>;
 
-/// Sends heartbeats and executes the operators in PD's answers until dropped.
+/// Sends heartbeats and executes the operators in PD's responses until dropped.
 pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client) {
     let (sender, mut events) = pd.region_heartbeats();
     let mut led = LedRegions::new();
@@ -42,13 +43,13 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client) {
             event = events.next() => match event {
                 Some(HeartbeatEvent::Opened(leader)) => {
                     info!(store = %core.id, pd = leader.name, "heartbeat stream open");
-                    // As with TiKV, a new PD leader receives the heartbeat of an idle Region within one interval, not
-                    // at once.
+                    // As with TiKV, a new PD leader receives the heartbeat of an idle Region within one
+                    // interval, not at once.
                     let now = Instant::now();
                     led.values_mut().for_each(|region| region.schedule.plan(now));
                     report(&core, &sender, &mut led).await;
                 }
-                Some(HeartbeatEvent::Answer(answer)) => operator::carry_out(&core, &pd, *answer),
+                Some(HeartbeatEvent::Answer(response)) => operator::carry_out(&core, &pd, *response),
                 Some(HeartbeatEvent::Lost(why)) => warn!(store = %core.id, why, "heartbeat stream lost"),
                 None => return,
             },
@@ -161,9 +162,9 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_region_that_sleeps_is_reported_on_a_new_stream() {
         let mut pd = FakePd::start().await;
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let tuning = Tuning { region_heartbeat: Duration::from_millis(300), ..Tuning::default() };
-        let node = pd.start_node(folder.path(), tuning).await;
+        let node = pd.start_node(directory.path(), tuning).await;
         let elected = pd.region_heartbeat().await;
         let regular = pd.region_heartbeat().await;
         assert_eq!((elected.region, elected.term), (regular.region, regular.term));

@@ -1,14 +1,15 @@
 //! Decides when the leader of a Region reports it to PD, by the same rules as TiKV.
 //!
-//! Some changes are reported at once. All others wait for the regular report, which is sent one interval after it was
-//! scheduled. Nothing moves it in the meantime. A Region that is awake then schedules the next one.
+//! Some changes are reported at once. All others wait for the regular report, which is sent one interval
+//! after it was scheduled. Nothing moves it in the meantime. A Region that is awake then schedules the next
+//! one.
 
 use std::time::{Duration, Instant};
 
 use proto::metapb::RegionEpoch;
 
-/// Interval at which an idle Region schedules a report, so that PD learns of peers that are down. TiKV does so every
-/// `peer-stale-state-check-interval`.
+/// Interval at which an idle Region schedules a report, so that PD learns of peers that are down. TiKV does
+/// so every `peer-stale-state-check-interval`.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// The part of a report that decides whether the next one can wait.
@@ -52,8 +53,8 @@ impl Schedule {
         self.regular.is_some_and(|at| at <= now) || self.is_urgent(state)
     }
 
-    /// A new leader, a changed Region or a peer that has caught up is reported at once. A peer that has fallen behind
-    /// can wait.
+    /// A new leader, a changed Region or a peer that has caught up is reported at once. A peer that has
+    /// fallen behind can wait.
     fn is_urgent(&self, state: &Reported) -> bool {
         self.last.as_ref().is_none_or(|last| {
             last.term != state.term
@@ -86,8 +87,8 @@ mod tests {
         schedule
     }
 
-    /// Seconds after `start` at which a report is sent, up to `end`, for a Region that is awake at the seconds of
-    /// `awake`.
+    /// Seconds after `start` at which a report is sent, up to `end`, for a Region that is awake at the
+    /// seconds of `awake`.
     fn reports(schedule: &mut Schedule, start: Instant, end: u64, awake: impl Fn(u64) -> bool) -> Vec<u64> {
         let mut reports = Vec::new();
         for second in 0..=end {

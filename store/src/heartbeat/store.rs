@@ -18,7 +18,7 @@ const READ_REGIONS_MAX: usize = 1_000;
 
 #[derive(Clone, Debug)]
 pub struct Disk {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// Most bytes that the store may use. 0 means the whole disk.
     pub capacity_bytes: u64,
 }
@@ -33,9 +33,9 @@ struct Usage {
 
 impl Disk {
     fn usage(&self) -> io::Result<Usage> {
-        let disk = rustix::fs::statvfs(&self.folder)?;
+        let disk = rustix::fs::statvfs(&self.directory)?;
         let (total, free) = (disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize);
-        let used = folder_bytes(&self.folder)?;
+        let used = directory_bytes(&self.directory)?;
         Ok(usage(self.capacity_bytes, total, free, used))
     }
 }
@@ -45,13 +45,14 @@ fn usage(limit: u64, total: u64, free: u64, used: u64) -> Usage {
     Usage { capacity, available: capacity.saturating_sub(used).min(free), used }
 }
 
-/// Size of the files in a directory and below it, in bytes. Files that disappear during the count are left out.
-fn folder_bytes(folder: &Path) -> io::Result<u64> {
+/// Size of the files in a directory and below it, in bytes. Files that disappear during the count are left
+/// out.
+fn directory_bytes(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         let Ok(metadata) = entry.metadata() else { continue };
-        bytes += if metadata.is_dir() { folder_bytes(&entry.path()).unwrap_or(0) } else { metadata.len() };
+        bytes += if metadata.is_dir() { directory_bytes(&entry.path()).unwrap_or(0) } else { metadata.len() };
     }
     Ok(bytes)
 }
@@ -88,7 +89,8 @@ fn reads_of_regions(core: &StoreCore) -> Vec<PeerStat> {
     all
 }
 
-/// Sends heartbeats until dropped, or until PD answers that the store is a tombstone. Then it cancels `removed`.
+/// Sends heartbeats until dropped, or until PD responds that the store is a tombstone. Then it cancels
+/// `removed`.
 pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, removed: CancellationToken) {
     let start_time = unix_seconds();
     let mut since = start_time;
@@ -131,12 +133,12 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, remove
         };
         since = now;
         match pd.store_heartbeat(stats).await {
-            Ok(answer) => {
-                if answer.cluster_version != version {
-                    info!(store = %core.id, version = answer.cluster_version, "cluster version");
-                    version = answer.cluster_version;
+            Ok(response) => {
+                if response.cluster_version != version {
+                    info!(store = %core.id, version = response.cluster_version, "cluster version");
+                    version = response.cluster_version;
                 }
-                if let Some(plan) = answer.recovery_plan {
+                if let Some(plan) = response.recovery_plan {
                     recovery.begin(&core, &pd, plan);
                 }
             }
@@ -163,11 +165,11 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_weighed_with_what_is_below() {
+    fn a_directory_is_weighed_with_what_is_below() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("below")).unwrap();
         std::fs::write(dir.path().join("below/a"), [0; 100]).unwrap();
         std::fs::write(dir.path().join("b"), [0; 11]).unwrap();
-        assert_eq!(folder_bytes(dir.path()).unwrap(), 111);
+        assert_eq!(directory_bytes(dir.path()).unwrap(), 111);
     }
 }

@@ -57,8 +57,8 @@ fn a_leader_creates_a_peer_that_its_region_names_here() {
     );
     let elsewhere = judge(&core, None, &sent, MessageType::MsgHeartbeat, PeerId(4), PeerId(5));
     assert!(matches!(elsewhere, MessageDecision::Drop(_)), "{elsewhere:?}");
-    let answer = judge(&core, None, &sent, MessageType::MsgAppendResponse, PeerId(4), PeerId(3));
-    assert!(matches!(answer, MessageDecision::Drop(_)), "{answer:?}");
+    let response = judge(&core, None, &sent, MessageType::MsgAppendResponse, PeerId(4), PeerId(3));
+    assert!(matches!(response, MessageDecision::Drop(_)), "{response:?}");
 }
 
 #[test]
@@ -106,7 +106,8 @@ fn a_snapshot_over_another_peers_range_is_refused() {
     let hold = |start, end| hold_range(&core, &here, &with_range(1, start, end));
     assert!(hold("c", "").is_err(), "from before a split whose other part is here");
     assert_eq!(here.range(), KeyRange::new("c", "m"));
-    // The range on the left is free. The peer takes it, and its record says so before Raft receives the snapshot.
+    // The range on the left is free. The peer takes it, and its record says so before Raft receives the
+    // snapshot.
     hold("b", "k").unwrap();
     let written = core.states.get(RegionId(2)).unwrap().unwrap();
     assert_eq!((written.stage(), written.peer()), (StateStage::Empty, PeerId(3)));
@@ -158,8 +159,8 @@ fn a_snapshot_from_after_a_merge_leaves_the_merged_peer_to_a_target_with_data() 
     assert_eq!(core.regions.held(RegionId(2)), Some(KeyRange::new("", "z")));
 }
 
-/// Events on a store that gets a new peer of Region 2 `[a, z)`. Region 2 then splits: it keeps `[m, z)`, and Region 9
-/// gets `[a, m)`.
+/// Events on a store that gets a new peer of Region 2 `[a, z)`. Region 2 then splits: it keeps `[m, z)`, and
+/// Region 9 gets `[a, m)`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Event {
     /// The leaders of both Regions send heartbeats to their peers here, as they do all the time.

@@ -97,17 +97,20 @@ async fn create_by_message(
     };
     let message = Box::new(Envelope { group_id: 2, message: Some(append), ..Envelope::default() });
     create(core, Creation { region: shared, peer: PeerId(3), message }).await.unwrap();
-    let answer = tokio::task::spawn_blocking(move || sent.recv_timeout(Duration::from_secs(60)));
-    answer.await.unwrap().unwrap().message.unwrap()
+    let response = tokio::task::spawn_blocking(move || sent.recv_timeout(Duration::from_secs(60)));
+    response.await.unwrap().unwrap().message.unwrap()
 }
 
 #[tokio::test]
-async fn a_new_peer_answers_the_message_that_created_it() {
+async fn a_new_peer_responds_to_the_message_that_created_it() {
     let dir = tempfile::tempdir().unwrap();
     let core = core(&dir);
     let (runtime, sent) = runtime(&dir, &core);
-    let answer = create_by_message(&core, sent).await;
-    assert_eq!((answer.msg_type(), answer.to, answer.reject), (MessageType::MsgAppendResponse, 4, true));
+    let response = create_by_message(&core, sent).await;
+    assert_eq!(
+        (response.msg_type(), response.to, response.reject),
+        (MessageType::MsgAppendResponse, 4, true)
+    );
     tokio::task::spawn_blocking(move || drop(runtime)).await.unwrap();
 }
 
@@ -251,7 +254,7 @@ async fn a_mark_for_a_removed_peer_spares_its_successor() {
     let dir = tempfile::tempdir().unwrap();
     let core = core(&dir);
     living(&core, region(2, "b", "m", 3), 3);
-    // PD is asked about peer 3. Before it answers, peer 3 is removed and peer 9 takes its place.
+    // PD is asked about peer 3. Before it responds, peer 3 is removed and peer 9 takes its place.
     let asked_about = core.regions.get(RegionId(2)).unwrap();
     core.mark_for_removal(&asked_about);
     remove_marked(&core).await;

@@ -1,4 +1,5 @@
-//! `BatchCommands`: a stream of commands. Each command has an ID and is answered as soon as it is done, in any order.
+//! `BatchCommands`: a stream of commands. Each command has an ID and is served as soon as it is done, in any
+//! order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,12 +18,13 @@ use super::command;
 
 /// Most commands of one stream that run at the same time: 32 full batches of the Go client. Others wait.
 const MAX_RUNNING: usize = 4_096;
-/// Most bytes of requests and answers that one stream holds. From here on, no command starts and no message is read.
+/// Most bytes of requests and responses that one stream holds. From here on, no command starts and no message
+/// is read.
 const MAX_BYTES: usize = 64 << 20;
-/// Most answers in one message.
-const MAX_ANSWERS: usize = 128;
-/// A message that has reached this size, in bytes, takes no further answer.
-const FULL_ANSWER_BYTES: usize = 1 << 20;
+/// Most responses in one message.
+const MAX_RESPONSES: usize = 128;
+/// A message that has reached this size, in bytes, takes no further response.
+const FULL_RESPONSE_BYTES: usize = 1 << 20;
 
 struct Commands<S> {
     service: RawService,
@@ -36,14 +38,15 @@ struct Commands<S> {
 
 struct Done {
     id: u64,
-    answer: Response,
-    answer_bytes: usize,
+    response: Response,
+    response_bytes: usize,
 }
 
 /// Executes the commands of `messages`. They are cancelled when the stream of responses is dropped.
 ///
-/// The next message is read only while the client takes answers. So a client that takes none cannot send more commands.
-pub fn answers<S>(
+/// The next message is read only while the client takes responses. So a client that takes none cannot send
+/// more commands.
+pub fn responses<S>(
     service: RawService,
     messages: S,
 ) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send + 'static
@@ -53,7 +56,7 @@ where
     let commands = Commands::new(service, messages);
     stream::try_unfold(commands, |mut commands| async move {
         let next = commands.next().await;
-        next.map(|answers| answers.map(|answers| (answers, commands)))
+        next.map(|responses| responses.map(|responses| (responses, commands)))
     })
 }
 
@@ -71,7 +74,8 @@ where
         }
     }
 
-    /// Returns the next answers, or `None` once the client has ended its stream and all commands are answered.
+    /// Returns the next responses, or `None` once the client has ended its stream and all commands are
+    /// served.
     async fn next(&mut self) -> Result<Option<BatchCommandsResponse>, Status> {
         loop {
             self.begin_waiting();
@@ -113,16 +117,16 @@ where
             let (service, bytes) = (self.service.clone(), self.bytes.clone());
             self.running.spawn(async move {
                 let request_bytes = request.encoded_len();
-                let answer = command::carry_out(&service, request).await;
-                let answer_bytes = answer.encoded_len();
-                bytes.fetch_add(answer_bytes, Ordering::Relaxed);
+                let response = command::carry_out(&service, request).await;
+                let response_bytes = response.encoded_len();
+                bytes.fetch_add(response_bytes, Ordering::Relaxed);
                 bytes.fetch_sub(request_bytes, Ordering::Relaxed);
-                Done { id, answer, answer_bytes }
+                Done { id, response, response_bytes }
             });
         }
     }
 
-    /// Puts `first` and all other finished answers that fit into one message.
+    /// Puts `first` and all other finished responses that fit into one message.
     fn collect(
         &mut self,
         first: Result<Done, tokio::task::JoinError>,
@@ -131,11 +135,11 @@ where
         let (mut next, mut size) = (Some(first), 0);
         while let Some(done) = next {
             let done = done.map_err(|error| Status::internal(error.to_string()))?;
-            self.bytes.fetch_sub(done.answer_bytes, Ordering::Relaxed);
-            size += done.answer_bytes;
+            self.bytes.fetch_sub(done.response_bytes, Ordering::Relaxed);
+            size += done.response_bytes;
             message.request_ids.push(done.id);
-            message.responses.push(done.answer);
-            let full = size >= FULL_ANSWER_BYTES || message.responses.len() >= MAX_ANSWERS;
+            message.responses.push(done.response);
+            let full = size >= FULL_RESPONSE_BYTES || message.responses.len() >= MAX_RESPONSES;
             next = if full { None } else { self.running.try_join_next() };
         }
         Ok(message)
@@ -148,7 +152,7 @@ mod tests {
     use proto::kvrpcpb::{Context, GetRequest, RawDeleteRangeRequest, RawGetRequest};
     use proto::tikvpb::BatchCommandsEmptyRequest;
     use proto::tikvpb::batch_commands_request::request::Cmd as Command;
-    use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
+    use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
     use tempfile::TempDir;
 
     use super::*;
@@ -187,31 +191,31 @@ mod tests {
             (4, Some(Command::Get(GetRequest {}))),
         ]);
         let second = message(vec![(5, Some(Command::RawDeleteRange(RawDeleteRangeRequest {}))), (6, None)]);
-        let mut stream = Box::pin(answers(service, stream::iter([first, second])));
-        let mut answered = std::collections::BTreeMap::new();
-        while answered.len() < 5 {
+        let mut stream = Box::pin(responses(service, stream::iter([first, second])));
+        let mut responded = std::collections::BTreeMap::new();
+        while responded.len() < 5 {
             let message = stream.next().await.unwrap().unwrap();
-            answered.extend(message.request_ids.into_iter().zip(message.responses));
+            responded.extend(message.request_ids.into_iter().zip(message.responses));
         }
-        let mut answer = |id| answered.remove(&id).unwrap().cmd;
-        assert!(matches!(answer(2), Some(Answer::Empty(empty)) if empty.test_id == 8));
+        let mut response = |id| responded.remove(&id).unwrap().cmd;
+        assert!(matches!(response(2), Some(Reply::Empty(empty)) if empty.test_id == 8));
         assert!(
-            matches!(answer(3), Some(Answer::RawGet(get)) if get.region_error.as_ref().unwrap().region_not_found.is_some())
+            matches!(response(3), Some(Reply::RawGet(get)) if get.region_error.as_ref().unwrap().region_not_found.is_some())
         );
         assert!(
-            matches!(answer(4), Some(Answer::Get(get)) if get.error.as_ref().unwrap().abort.contains("Get is not served"))
+            matches!(response(4), Some(Reply::Get(get)) if get.error.as_ref().unwrap().abort.contains("Get is not served"))
         );
         assert!(
-            matches!(answer(5), Some(Answer::RawDeleteRange(refused)) if refused.error.contains("RawDeleteRange"))
+            matches!(response(5), Some(Reply::RawDeleteRange(refused)) if refused.error.contains("RawDeleteRange"))
         );
-        assert!(answer(6).is_none(), "of an unknown kind");
+        assert!(response(6).is_none(), "of an unknown kind");
     }
 
     #[tokio::test]
-    async fn a_stream_ends_once_its_commands_are_answered() {
+    async fn a_stream_ends_once_its_commands_are_served() {
         let (_dir, service) = service();
         let last = message(vec![(1, empty(20)), (2, empty(0))]);
-        let all: Vec<_> = answers(service, stream::iter([last])).collect().await;
+        let all: Vec<_> = responses(service, stream::iter([last])).collect().await;
         let mut ids: Vec<u64> = all.into_iter().flat_map(|message| message.unwrap().request_ids).collect();
         ids.sort_unstable();
         assert_eq!(ids, [1, 2]);
@@ -251,7 +255,7 @@ mod tests {
         let (_dir, service) = service();
         let mut wrong = message(vec![(1, empty(0)), (2, empty(0))]).unwrap();
         wrong.request_ids.pop();
-        let mut stream = Box::pin(answers(service, stream::iter([Ok(wrong)])));
+        let mut stream = Box::pin(responses(service, stream::iter([Ok(wrong)])));
         let status = stream.next().await.unwrap().unwrap_err();
         assert_eq!(
             (status.code(), status.message()),

@@ -23,9 +23,9 @@ pub async fn applied_index(core: &StoreCore, peer: &Peer) -> Result<u64, RegionE
     applied.ok_or_else(|| region_error::region_not_found(peer.region_id()))
 }
 
-/// Most bytes of keys and values in one response. A larger response is an error, because a shortened one would mean that
-/// keys are missing.
-pub const MAX_ANSWER_BYTES: usize = 64 << 20;
+/// Most bytes of keys and values in one response. A larger response is an error, because a shortened one
+/// would mean that keys are missing.
+pub const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// Returns the values in the order of `keys`.
 pub async fn get(
@@ -42,8 +42,8 @@ pub async fn get(
     for key in keys {
         let value = core.engine.get(&keys::data_key(key)).map_err(|failed| engine_failed(core, &failed))?;
         bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-        if bytes > MAX_ANSWER_BYTES && keys.len() > 1 {
-            return Err(answer_too_large("fewer keys"));
+        if bytes > MAX_RESPONSE_BYTES && keys.len() > 1 {
+            return Err(response_too_large("fewer keys"));
         }
         values.push(value);
     }
@@ -64,9 +64,9 @@ pub fn count(core: &StoreCore, peer: &Peer, keys: usize, bytes: usize) {
     }
 }
 
-/// The error for a response above [`MAX_ANSWER_BYTES`].
-pub fn answer_too_large(instead: &str) -> RegionError {
-    region_error::other(format!("the response would exceed {MAX_ANSWER_BYTES} bytes; ask for {instead}"))
+/// The error for a response above [`MAX_RESPONSE_BYTES`].
+pub fn response_too_large(instead: &str) -> RegionError {
+    region_error::other(format!("the response would exceed {MAX_RESPONSE_BYTES} bytes; ask for {instead}"))
 }
 
 /// The error for an engine that cannot be read. The client may retry on another store.

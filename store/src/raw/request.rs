@@ -62,8 +62,9 @@ impl Admitted {
         }
     }
 
-    /// Call this after a read. It checks that the data was complete and still belongs to the Region. If a split was
-    /// applied in the meantime, keys have moved to another Region, whose leader may have written them.
+    /// Call this after a read. It checks that the data was complete and still belongs to the Region. If a
+    /// split was applied in the meantime, keys have moved to another Region, whose leader may have written
+    /// them.
     pub fn check_after(&self, core: &StoreCore) -> Result<(), RegionError> {
         if self.peer.generation() != Some(self.generation) {
             return Err(region_error::region_not_found(self.peer.region_id()));
@@ -75,8 +76,8 @@ impl Admitted {
     }
 }
 
-/// The error for an old epoch. It contains the current Region and its left neighbour on this store, which has the
-/// client's keys after a split.
+/// The error for an old epoch. It contains the current Region and its left neighbour on this store, which has
+/// the client's keys after a split.
 fn stale(core: &StoreCore, peer: &Peer) -> RegionError {
     let region = peer.region();
     let mut current = vec![region.as_ref().clone()];

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 
-use super::read::{MAX_ANSWER_BYTES, answer_too_large, confirm, engine_failed};
+use super::read::{MAX_RESPONSE_BYTES, confirm, engine_failed, response_too_large};
 use super::request::Admitted;
 use crate::engine::Order;
 use crate::region_error::{self, RegionError};
@@ -33,7 +33,7 @@ pub async fn scan(
         let mut pairs = Vec::new();
         let mut bytes = 0;
         engine.scan(&start, &end, order, &mut |key, value| {
-            if pairs.len() == limit || bytes > MAX_ANSWER_BYTES {
+            if pairs.len() == limit || bytes > MAX_RESPONSE_BYTES {
                 return ControlFlow::Break(());
             }
             let key = Bytes::copy_from_slice(keys::user_key(key));
@@ -47,8 +47,8 @@ pub async fn scan(
     let done = work.await.map_err(region_error::other)?;
     let (pairs, bytes) = done.map_err(|failed| engine_failed(core, &failed))?;
     request.check_after(core)?;
-    if bytes > MAX_ANSWER_BYTES {
-        return Err(answer_too_large("a smaller limit"));
+    if bytes > MAX_RESPONSE_BYTES {
+        return Err(response_too_large("a smaller limit"));
     }
     super::read::count(core, &request.peer, pairs.len(), bytes);
     if let Some(buckets) = request.peer.buckets.load_full() {
@@ -59,8 +59,9 @@ pub async fn scan(
     Ok(pairs)
 }
 
-/// The part of the Region to scan, and the direction. A forward scan covers `[start_key, end_key)`. In a reverse scan,
-/// `start_key` is the excluded upper bound, and `end_key` the included lower one. An empty key means no bound.
+/// The part of the Region to scan, and the direction. A forward scan covers `[start_key, end_key)`. In a
+/// reverse scan, `start_key` is the excluded upper bound, and `end_key` the included lower one. An empty key
+/// means no bound.
 fn bounds(
     region: &KeyRange,
     ask: &RawScanRequest,

@@ -1,5 +1,5 @@
-//! The gRPC service `tikvpb.Tikv`. Errors of a Region go into `region_error`. Errors that a retry cannot solve go into
-//! `error`.
+//! The gRPC service `tikvpb.Tikv`. Errors of a Region go into `region_error`. Errors that a retry cannot
+//! solve go into `error`.
 
 use std::sync::Arc;
 
@@ -83,8 +83,8 @@ fn check_count(count: usize) -> Result<(), String> {
 
 #[tonic::async_trait]
 impl Tikv for RawService {
-    /// Returns the keys that transactions have locked. There are none, because this store serves only raw writes.
-    /// Garbage collection asks each Region for its locks first.
+    /// Returns the keys that transactions have locked. There are none, because this store serves only raw
+    /// writes. Garbage collection asks each Region for its locks first.
     async fn kv_scan_lock(
         &self,
         request: Request<ScanLockRequest>,
@@ -101,19 +101,19 @@ impl Tikv for RawService {
 
     async fn raw_get(&self, request: Request<RawGetRequest>) -> Result<Response<RawGetResponse>, Status> {
         let ask = request.into_inner();
-        let mut answer = RawGetResponse::default();
+        let mut response = RawGetResponse::default();
         if let Err(text) = check_cf(&ask.cf) {
-            answer.error = text;
-            return Ok(Response::new(answer));
+            response.error = text;
+            return Ok(Response::new(response));
         }
         match self.get(ask.context.as_ref(), &[ask.key]).await {
             Ok(values) => match values.into_iter().next().flatten() {
-                Some(value) => answer.value = value,
-                None => answer.not_found = true,
+                Some(value) => response.value = value,
+                None => response.not_found = true,
             },
-            Err(error) => answer.region_error = Some(*error),
+            Err(error) => response.region_error = Some(*error),
         }
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn raw_batch_get(
@@ -123,31 +123,31 @@ impl Tikv for RawService {
         let ask = request.into_inner();
         // The response has no field `error`.
         check_cf(&ask.cf).and_then(|()| check_count(ask.keys.len())).map_err(Status::invalid_argument)?;
-        let mut answer = RawBatchGetResponse::default();
+        let mut response = RawBatchGetResponse::default();
         match self.get(ask.context.as_ref(), &ask.keys).await {
             Ok(values) => {
                 let found = ask.keys.into_iter().zip(values);
                 let pair = |(key, value): (_, Option<_>)| {
                     value.map(|value| KvPair { key, value, ..KvPair::default() })
                 };
-                answer.pairs = found.filter_map(pair).collect();
+                response.pairs = found.filter_map(pair).collect();
             }
-            Err(error) => answer.region_error = Some(*error),
+            Err(error) => response.region_error = Some(*error),
         }
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn raw_put(&self, request: Request<RawPutRequest>) -> Result<Response<RawPutResponse>, Status> {
         let ask = request.into_inner();
-        let mut answer = RawPutResponse::default();
+        let mut response = RawPutResponse::default();
         if let Err(text) = check_write(&ask.cf, ask.ttl != 0, ask.for_cas) {
-            answer.error = text;
-            return Ok(Response::new(answer));
+            response.error = text;
+            return Ok(Response::new(response));
         }
         let mutation = Mutation { key: ask.key, value: Some(ask.value) };
         let failed = self.mutate(ask.context.as_ref(), vec![mutation]).await;
-        answer.region_error = failed.map(|error| *error);
-        Ok(Response::new(answer))
+        response.region_error = failed.map(|error| *error);
+        Ok(Response::new(response))
     }
 
     async fn raw_batch_put(
@@ -155,18 +155,18 @@ impl Tikv for RawService {
         request: Request<RawBatchPutRequest>,
     ) -> Result<Response<RawBatchPutResponse>, Status> {
         let ask = request.into_inner();
-        let mut answer = RawBatchPutResponse::default();
+        let mut response = RawBatchPutResponse::default();
         #[allow(deprecated, reason = "old clients still send `ttl`")]
         let ttl = ask.ttl != 0 || ask.ttls.iter().any(|ttl| *ttl != 0);
         if let Err(text) = check_write(&ask.cf, ttl, ask.for_cas).and_then(|()| check_count(ask.pairs.len()))
         {
-            answer.error = text;
-            return Ok(Response::new(answer));
+            response.error = text;
+            return Ok(Response::new(response));
         }
         let mutations = ask.pairs.into_iter().map(|pair| Mutation { key: pair.key, value: Some(pair.value) });
         let failed = self.mutate(ask.context.as_ref(), mutations.collect()).await;
-        answer.region_error = failed.map(|error| *error);
-        Ok(Response::new(answer))
+        response.region_error = failed.map(|error| *error);
+        Ok(Response::new(response))
     }
 
     async fn raw_delete(
@@ -174,15 +174,15 @@ impl Tikv for RawService {
         request: Request<RawDeleteRequest>,
     ) -> Result<Response<RawDeleteResponse>, Status> {
         let ask = request.into_inner();
-        let mut answer = RawDeleteResponse::default();
+        let mut response = RawDeleteResponse::default();
         if let Err(text) = check_write(&ask.cf, false, ask.for_cas) {
-            answer.error = text;
-            return Ok(Response::new(answer));
+            response.error = text;
+            return Ok(Response::new(response));
         }
         let mutation = Mutation { key: ask.key, value: None };
         let failed = self.mutate(ask.context.as_ref(), vec![mutation]).await;
-        answer.region_error = failed.map(|error| *error);
-        Ok(Response::new(answer))
+        response.region_error = failed.map(|error| *error);
+        Ok(Response::new(response))
     }
 
     async fn raw_batch_delete(
@@ -190,16 +190,16 @@ impl Tikv for RawService {
         request: Request<RawBatchDeleteRequest>,
     ) -> Result<Response<RawBatchDeleteResponse>, Status> {
         let ask = request.into_inner();
-        let mut answer = RawBatchDeleteResponse::default();
+        let mut response = RawBatchDeleteResponse::default();
         if let Err(text) = check_write(&ask.cf, false, ask.for_cas).and_then(|()| check_count(ask.keys.len()))
         {
-            answer.error = text;
-            return Ok(Response::new(answer));
+            response.error = text;
+            return Ok(Response::new(response));
         }
         let mutations = ask.keys.into_iter().map(|key| Mutation { key, value: None });
         let failed = self.mutate(ask.context.as_ref(), mutations.collect()).await;
-        answer.region_error = failed.map(|error| *error);
-        Ok(Response::new(answer))
+        response.region_error = failed.map(|error| *error);
+        Ok(Response::new(response))
     }
 
     async fn raw_scan(&self, request: Request<RawScanRequest>) -> Result<Response<RawScanResponse>, Status> {
@@ -208,35 +208,36 @@ impl Tikv for RawService {
         if ask.limit > MAX_LIMIT {
             return Err(Status::invalid_argument(format!("limit {} is above {MAX_LIMIT}", ask.limit)));
         }
-        let mut answer = RawScanResponse::default();
+        let mut response = RawScanResponse::default();
         let scanned = match Admitted::new(&self.core, ask.context.as_ref()) {
             Ok(admitted) => scan::scan(&self.core, &admitted, &ask).await,
             Err(error) => Err(error),
         };
         match scanned {
-            Ok(kvs) => answer.kvs = kvs,
-            Err(error) => answer.region_error = Some(*error),
+            Ok(kvs) => response.kvs = kvs,
+            Err(error) => response.region_error = Some(*error),
         }
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
-    /// Returns the index that a peer must have applied to have every write that was acknowledged before this call.
+    /// Returns the index that a peer must have applied to have every write that was acknowledged before this
+    /// call.
     async fn read_index(
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        let mut answer = ReadIndexResponse::default();
+        let mut response = ReadIndexResponse::default();
         match self.applied_index(request.into_inner().context.as_ref()).await {
-            Ok(index) => answer.read_index = index,
-            Err(error) => answer.region_error = Some(*error),
+            Ok(index) => response.read_index = index,
+            Err(error) => response.region_error = Some(*error),
         }
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn batch_commands(
         &self,
         request: Request<Streaming<BatchCommandsRequest>>,
     ) -> Result<Response<BoxStream<BatchCommandsResponse>>, Status> {
-        Ok(Response::new(Box::pin(batch::answers(self.clone(), request.into_inner()))))
+        Ok(Response::new(Box::pin(batch::responses(self.clone(), request.into_inner()))))
     }
 }

@@ -1,4 +1,4 @@
-//! Writes go through the Region's log. They are answered once this leader has applied them.
+//! Writes go through the Region's log. They are served once this leader has applied them.
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,8 +12,8 @@ use crate::region_error::{self, RegionError};
 /// Most bytes in one log entry, as in TiKV's `raft-entry-max-size`.
 const MAX_ENTRY_BYTES: usize = 8 << 20;
 
-/// Writes all `mutations`. If they do not fit into one log entry, several are written one after another. So after an
-/// error, the first ones may have been applied.
+/// Writes all `mutations`. If they do not fit into one log entry, several are written one after another. So
+/// after an error, the first ones may have been applied.
 pub async fn write(
     core: &StoreCore,
     request: &Admitted,

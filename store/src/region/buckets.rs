@@ -1,5 +1,5 @@
-//! Buckets: the parts of a Region whose reads and writes its leader reports separately. PD splits hot Regions between
-//! them.
+//! Buckets: the parts of a Region whose reads and writes its leader reports separately. PD splits hot Regions
+//! between them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -83,8 +83,8 @@ impl Buckets {
         self.needs_report.store(true, Ordering::Relaxed);
     }
 
-    /// The reads and writes since the last report, which was `period_in_ms` ago. `None` if there is no news for PD, or if the
-    /// range of the Region has changed.
+    /// The reads and writes since the last report, which was `period_in_ms` ago. `None` if there is no news
+    /// for PD, or if the range of the Region has changed.
     pub fn report(&self, region: &Region, term: u64, period_in_ms: u64) -> Option<metapb::Buckets> {
         if self.range != KeyRange::of(region) {
             return None;

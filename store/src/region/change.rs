@@ -1,8 +1,8 @@
-//! Changes of a Region's membership. A simple change is for one peer. A joint change is for several, and is entered and
-//! left.
+//! Changes of a Region's membership. A simple change is for one peer. A joint change is for several, and is
+//! entered and left.
 //!
-//! A simple change adds 1 to `conf_ver`. Entering a joint change adds the number of changes. Leaving it adds the number
-//! of peers in a joint role.
+//! A simple change adds 1 to `conf_ver`. Entering a joint change adds the number of changes. Leaving it adds
+//! the number of peers in a joint role.
 
 use proto::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 use proto::metapb::{Peer, PeerRole, Region};
@@ -32,8 +32,8 @@ pub enum ChangeRefused {
     Twice(u64),
     #[error("no voter would be left")]
     NoVoter,
-    /// The leader cannot be removed. Only a joint change can demote it, and another peer must lead before that change
-    /// is left.
+    /// The leader cannot be removed. Only a joint change can demote it, and another peer must lead before
+    /// that change is left.
     #[error("peer {0} is the leader; transfer leadership first")]
     Leader(u64),
 }
@@ -81,8 +81,8 @@ pub fn leave_joint(region: &Region) -> Result<Region, ChangeRefused> {
     Ok(next)
 }
 
-/// Whether `leader` may propose these changes. The leader must stay a voter. A joint change may demote it, but then
-/// another peer must lead before the joint membership is left.
+/// Whether `leader` may propose these changes. The leader must stay a voter. A joint change may demote it,
+/// but then another peer must lead before the joint membership is left.
 pub fn leader_may_propose(region: &Region, changes: &[OneChange], leader: u64) -> Result<(), ChangeRefused> {
     if changes.is_empty() {
         let demoting = |peer: &Peer| peer.id == leader && peer.role() == PeerRole::DemotingVoter;

@@ -1,7 +1,8 @@
-//! Commands that are proposed to a Region's Raft group. Their format is our own, because no other program reads them.
+//! Commands that are proposed to a Region's Raft group. Their format is our own, because no other program
+//! reads them.
 //!
-//! Each command carries the epoch that its proposer saw. If this epoch no longer matches when the command is applied,
-//! the command changes nothing (see [`super::EpochCheck`]).
+//! Each command carries the epoch that its proposer saw. If this epoch no longer matches when the command is
+//! applied, the command changes nothing (see [`super::EpochCheck`]).
 
 use bytes::Bytes;
 use proto::metapb::{self, RegionEpoch};
@@ -41,7 +42,8 @@ pub struct Write {
 }
 
 impl Write {
-    /// Most keys in one entry, so that it fits into one batch of the engine together with the Region's record.
+    /// Most keys in one entry, so that it fits into one batch of the engine together with the Region's
+    /// record.
     pub const MAX_KEYS: usize = crate::engine::MAX_BATCH_KEYS - 20;
 }
 
@@ -121,8 +123,8 @@ pub struct RollbackMerge {
     pub epoch: Option<RegionEpoch>,
 }
 
-/// The context of a membership change: data that Raft does not have. If the context is missing, the Raft core itself is
-/// leaving a joint membership.
+/// The context of a membership change: data that Raft does not have. If the context is missing, the Raft core
+/// itself is leaving a joint membership.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerChange {
     /// The proposer's epoch. Both numbers are compared.

@@ -1,4 +1,5 @@
-//! Compares the epoch of a command with the Region's, when the command is proposed and again when it is applied.
+//! Compares the epoch of a command with the Region's, when the command is proposed and again when it is
+//! applied.
 
 use proto::metapb::{Region, RegionEpoch};
 

@@ -1,8 +1,10 @@
-//! The state machine of a Region's Raft group. It applies entries to the engine, and creates and installs snapshots.
+//! The state machine of a Region's Raft group. It applies entries to the engine, and creates and installs
+//! snapshots.
 //!
-//! The effects of an entry and the Region's record (with the mark) go into one atomic batch. So after any crash, the
-//! record says exactly which entries the data contains. The Raft log is durable, so the engine need not be. The engine
-//! is synced before the log is compacted, when a snapshot is installed, and when a split creates new peers.
+//! The effects of an entry and the Region's record (with the mark) go into one atomic batch. So after any
+//! crash, the record says exactly which entries the data contains. The Raft log is durable, so the engine
+//! need not be. The engine is synced before the log is compacted, when a snapshot is installed, and when a
+//! split creates new peers.
 
 use std::io;
 use std::sync::Arc;
@@ -104,7 +106,8 @@ impl RegionMachine {
             }
         };
         let writes = std::mem::take(&mut pending.writes);
-        // The pending writes belong to the Region before the split, so they go first, in a batch of their own.
+        // The pending writes belong to the Region before the split, so they go first, in a batch of their
+        // own.
         self.commit(Pending { writes, index: pending.index, term: pending.term })?;
         let mut batch = self.begin(&[], &Arc::new(rest.clone()), at.0, at.1);
         let mut states = Vec::with_capacity(made.len());
@@ -115,9 +118,9 @@ impl RegionMachine {
             }
         }
         self.engine().write(batch)?;
-        // The new peers vote and acknowledge entries at once, and their Raft log keeps this over a power failure. Their
-        // records must survive it, too. This peer may never apply the split again, because a snapshot can take it past
-        // that entry.
+        // The new peers vote and acknowledge entries at once, and their Raft log keeps this over a power
+        // failure. Their records must survive it, too. This peer may never apply the split again, because a
+        // snapshot can take it past that entry.
         self.engine().sync()?;
         info!(store = %self.core.id, region = region.id, parts = states.len(), version = epoch_of(&rest).version, "split");
         self.core.split_applied(&self.peer, rest, states);
@@ -144,8 +147,8 @@ impl RegionMachine {
         info!(store = %self.core.id, region = region.id, into = target.id, "region is preparing to merge");
         self.state.set_stage(StateStage::Merging);
         self.state.target = Some(target);
-        // Sets the stage before the Region changes. Otherwise a reader could see the new epoch and assume that the
-        // Region still serves.
+        // Sets the stage before the Region changes. Otherwise a reader could see the new epoch and assume
+        // that the Region still serves.
         self.peer.set_stage(stage, Stage::Merging);
         self.put_region(pending, at, prepared)?;
         Ok(Bytes::new())
@@ -187,7 +190,8 @@ impl RegionMachine {
         let range = KeyRange::of(&merged);
         let merged = Arc::new(merged);
         let mut batch = self.begin(&[], &merged, at.0, at.1);
-        // Both records change together. So after a crash, either the source still has its data, or the target does.
+        // Both records change together. So after a crash, either the source still has its data, or the target
+        // does.
         self.core.dying_state(ended)?.put(&mut batch);
         self.engine().write(batch)?;
         // The log of the source is removed from now on.
@@ -244,8 +248,8 @@ impl RegionMachine {
         Ok(Bytes::new())
     }
 
-    /// Writes a new epoch of the Region and makes it durable. The other peers learn from each message which epoch this
-    /// one has applied, and a merge relies on it.
+    /// Writes a new epoch of the Region and makes it durable. The other peers learn from each message which
+    /// epoch this one has applied, and a merge relies on it.
     fn put_region(&mut self, pending: &mut Pending, at: (u64, u64), next: Region) -> io::Result<()> {
         let next = Arc::new(next);
         // The pending writes belong to the earlier epoch, but to the same keys.
@@ -288,8 +292,9 @@ impl RegionMachine {
         Ok(Outcome::default())
     }
 
-    /// Gives up a peer that can no longer get complete data. It writes nothing from now on, and PD replaces it. An
-    /// error would end the process instead, and with it all Regions of the store, again after each start.
+    /// Gives up a peer that can no longer get complete data. It writes nothing from now on, and PD replaces
+    /// it. An error would end the process instead, and with it all Regions of the store, again after each
+    /// start.
     fn give_up(&self, stage: &mut MutexGuard<'_, Stage>, why: &dyn std::fmt::Display) {
         let (region, peer) = (self.peer.region_id(), self.peer.id());
         error!(store = %self.core.id, %region, %peer, %why, "a peer is removed because it cannot continue; PD will replace it");
@@ -312,8 +317,8 @@ impl RegionMachine {
         self.engine().write(batch)
     }
 
-    /// Moves the mark, passes the writes to the recorders, and counts them. Returns the batch with the writes and the
-    /// record.
+    /// Moves the mark, passes the writes to the recorders, and counts them. Returns the batch with the writes
+    /// and the record.
     fn begin(&mut self, writes: &[Mutation], region: &Arc<Region>, index: u64, term: u64) -> Batch {
         self.recorders.retain(|recorder| Arc::strong_count(recorder) > 1);
         for recorder in &self.recorders {
@@ -324,7 +329,8 @@ impl RegionMachine {
         let (mut added, mut removed) = (0, 0);
         let buckets = self.peer.buckets.load();
         for write in writes {
-            // All Regions of a store share one engine, so a stray write would change another Region outside of its log.
+            // All Regions of a store share one engine, so a stray write would change another Region outside
+            // of its log.
             debug_assert!(
                 KeyRange::of(region).contains(&write.key),
                 "Region {} writes outside its range",
@@ -358,9 +364,9 @@ impl RegionMachine {
 }
 
 impl StateMachine for RegionMachine {
-    /// Raft calls this only for a peer that has lost its data. A new Region gets its record and mark from the split, or
-    /// from the bootstrap if it is the first one. Earlier versions did not sync the record of a split. A power failure
-    /// could then remove the record, but leave the new peer's Raft log.
+    /// Raft calls this only for a peer that has lost its data. A new Region gets its record and mark from the
+    /// split, or from the bootstrap if it is the first one. Earlier versions did not sync the record of a
+    /// split. A power failure could then remove the record, but leave the new peer's Raft log.
     fn bootstrap(&mut self, _: Mark) -> io::Result<()> {
         let mut stage = self.peer.stage();
         if *stage != Stage::Dying {
@@ -439,18 +445,18 @@ impl StateMachine for RegionMachine {
         }
         let header = Header::read(file)?;
         if *stage == Stage::Merging && header.version == epoch_of(&peer.region()).version {
-            // Nothing writes to a Region while it merges, so the data here is complete. It must stay so, because the
-            // target may take it over at any moment.
+            // Nothing writes to a Region while it merges, so the data here is complete. It must stay so,
+            // because the target may take it over at any moment.
             (self.state.index, self.state.term) = (mark.index, mark.term);
             return self.core.states.put_synced(&self.state);
         }
         let MergeInfo { target, absorbed } = header.merges.clone().unwrap_or_default();
-        // The snapshot may stand for the log entry with which this Region took over a neighbour. As with that entry, the
-        // records of both peers change together.
+        // The snapshot may stand for the log entry with which this Region took over a neighbour. As with that
+        // entry, the records of both peers change together.
         let mut batch = Batch::default();
         let merged = self.core.end_merged(RegionId(absorbed), peer.region_id(), &mut batch)?;
-        // The peer has held all other keys since before Raft accepted the snapshot (`inbound::hold_range`). Only a
-        // snapshot that an earlier version accepted can overlap with another peer here.
+        // The peer has held all other keys since before Raft accepted the snapshot (`inbound::hold_range`).
+        // Only a snapshot that an earlier version accepted can overlap with another peer here.
         let held = match self.core.regions.extend(peer.region_id(), &header.range()) {
             Ok(held) => held,
             Err(other) => {
@@ -476,7 +482,8 @@ impl StateMachine for RegionMachine {
         if let Some(merged) = &merged {
             self.core.mark_for_removal(merged);
         }
-        // Remove everything that the peer holds, and nothing else: its own old data, and data that earlier peers left.
+        // Remove everything that the peer holds, and nothing else: its own old data, and data that earlier
+        // peers left.
         clear(engine.as_ref(), &start, &end)?;
         let mut bytes = 0;
         let mut count = 0;

@@ -1,5 +1,5 @@
-//! Merges of two neighbouring Regions: whether they fit together, and the Regions that result. The epochs change as in
-//! TiKV.
+//! Merges of two neighbouring Regions: whether they fit together, and the Regions that result. The epochs
+//! change as in TiKV.
 
 use proto::metapb::{Region, RegionEpoch};
 
@@ -20,7 +20,8 @@ pub enum MergeRefused {
 pub fn prepare_merge(source: &Region, target: &Region) -> Result<Region, MergeRefused> {
     check_fit(source, target)?;
     let RegionEpoch { conf_ver, version } = epoch_of(source);
-    // The membership stays the same. The higher `conf_ver` refuses changes of peers that were proposed before.
+    // The membership stays the same. The higher `conf_ver` refuses changes of peers that were proposed
+    // before.
     let epoch = RegionEpoch { conf_ver: conf_ver + 1, version: version + 1 };
     Ok(Region { region_epoch: Some(epoch), ..source.clone() })
 }

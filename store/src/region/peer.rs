@@ -38,7 +38,8 @@ pub struct Peer {
     region: ArcSwap<Region>,
     // Locked by every writer of the Region's data or record, so that nothing is written once it is `Dying`.
     stage: Mutex<Stage>,
-    // Counts changes of the stage. If a reader finds the same number after its read, it has read complete data.
+    // Counts changes of the stage. If a reader finds the same number after its read, it has read complete
+    // data.
     generation: AtomicU64,
     // A copy of the stage for readers that must not wait for the lock, which an installation holds for long.
     seen_stage: AtomicU8,
@@ -47,7 +48,8 @@ pub struct Peer {
     woken: AtomicBool,
     leadership_expected_until: Mutex<Option<Instant>>,
     senders: Mutex<HashMap<PeerId, StoreId>>,
-    // The epoch that each other peer has applied, as its last message says. A merge waits for peers that are missing here.
+    // The epoch that each other peer has applied, as its last message says. A merge waits for peers that are
+    // missing here.
     applied: Mutex<Vec<(PeerId, RegionEpoch)>>,
     status: OnceLock<watch::Receiver<GroupStatus>>,
     /// Reads and writes since the last heartbeat.
@@ -93,8 +95,8 @@ impl Peer {
         self.id
     }
 
-    /// The Region as applied here. A peer without data has the Region of the message that created it, with the range
-    /// that the peer holds.
+    /// The Region as applied here. A peer without data has the Region of the message that created it, with
+    /// the range that the peer holds.
     pub fn region(&self) -> Arc<Region> {
         self.region.load_full()
     }
@@ -169,8 +171,9 @@ impl Peer {
         senders.insert(sender, store);
     }
 
-    /// Remembers the epoch that another peer of the Region has applied, as its last message says. `None` forgets what
-    /// earlier messages said: the peer has no complete data any more, or its store now has a version that cannot merge.
+    /// Remembers the epoch that another peer of the Region has applied, as its last message says. `None`
+    /// forgets what earlier messages said: the peer has no complete data any more, or its store now has a
+    /// version that cannot merge.
     pub fn note_applied(&self, sender: PeerId, epoch: Option<RegionEpoch>) {
         let region = self.region.load();
         let mut applied = self.applied.lock();
@@ -188,7 +191,8 @@ impl Peer {
         }
     }
 
-    /// Whether all other peers have applied the present epoch. Only the leader receives messages of all peers.
+    /// Whether all other peers have applied the present epoch. Only the leader receives messages of all
+    /// peers.
     pub fn is_applied_everywhere(&self) -> bool {
         let region = self.region.load();
         let epoch = epoch_of(&region);
@@ -213,14 +217,14 @@ impl Peer {
         self.status.get().map(|status| look(&status.borrow()))
     }
 
-    /// Marks a peer that a split has created on the leader's store. It campaigns at once and should lead in a moment,
-    /// at the latest at `until`.
+    /// Marks a peer that a split has created on the leader's store. It campaigns at once and should lead in a
+    /// moment, at the latest at `until`.
     pub fn expect_leadership(&self, until: Instant) {
         *self.leadership_expected_until.lock() = Some(until);
     }
 
-    /// Whether [`Peer::expect_leadership`] has marked this peer, no leader has been seen since, and its time is not
-    /// over.
+    /// Whether [`Peer::expect_leadership`] has marked this peer, no leader has been seen since, and its time
+    /// is not over.
     pub fn expects_leadership(&self, status: Option<&GroupStatus>) -> bool {
         let mut until = self.leadership_expected_until.lock();
         if status.is_some_and(|status| status.leader != 0)
@@ -242,8 +246,9 @@ impl Drop for AdminTurn {
     }
 }
 
-/// The approximate size of a Region. It is exact after a scan. Later writes are added, so it is too large rather than
-/// too small. After a start and after a split, it is an estimate until the leader has scanned the Region.
+/// The approximate size of a Region. It is exact after a scan. Later writes are added, so it is too large
+/// rather than too small. After a start and after a split, it is an estimate until the leader has scanned the
+/// Region.
 #[derive(Debug, Default)]
 pub struct RegionSize {
     bytes: AtomicU64,

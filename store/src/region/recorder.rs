@@ -1,9 +1,10 @@
 //! Records the writes to a Region while its snapshot is created.
 //!
-//! The scan for a snapshot begins some time after the snapshot was requested at applied index i0. So it sees some of
-//! the writes made in the meantime, but not others. That is why they are recorded. The file of the snapshot contains
-//! the scan, then the writes of the entries i0+1 to i1, and its index is i1. A write is recorded *before* it goes into
-//! the engine. So if a write is not recorded, the recorder was already closed, and the scan was over.
+//! The scan for a snapshot begins some time after the snapshot was requested at applied index i0. So it sees
+//! some of the writes made in the meantime, but not others. That is why they are recorded. The file of the
+//! snapshot contains the scan, then the writes of the entries i0+1 to i1, and its index is i1. A write is
+//! recorded *before* it goes into the engine. So if a write is not recorded, the recorder was already closed,
+//! and the scan was over.
 
 use std::io;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use proto::metapb::Region;
 
 use super::command::Mutation;
 
-/// Most bytes recorded for one snapshot. Above it, the snapshot is given up and created again later. A Region with so
-/// many writes will soon be split.
+/// Most bytes recorded for one snapshot. Above it, the snapshot is given up and created again later. A Region
+/// with so many writes will soon be split.
 const MAX_BYTES: usize = 64 << 20;
 
 /// The state machine records into it, and the writer of the snapshot closes it.

@@ -1,6 +1,6 @@
-//! The file of a Region's snapshot. It consists of frames, each with a 4-byte little-endian length and a message. The
-//! first frame is a header. Then come frames with writes: the scanned data, followed by the writes made during the
-//! scan. The last frame is a trailer with the Region and the point in the log.
+//! The file of a Region's snapshot. It consists of frames, each with a 4-byte little-endian length and a
+//! message. The first frame is a header. Then come frames with writes: the scanned data, followed by the
+//! writes made during the scan. The last frame is a trailer with the Region and the point in the log.
 //!
 //! The Raft core's checksums protect the file as a whole. A file without its trailer is refused here.
 
@@ -93,9 +93,9 @@ pub struct SnapshotSummary {
     pub term: u64,
 }
 
-/// Writes the file: the scanned data, then the writes that `recorder` has recorded. After the scan, `intact` says
-/// whether the data stayed complete in the meantime. The version and `merges` are those of the whole file, because
-/// `recorder` gives up when the version changes.
+/// Writes the file: the scanned data, then the writes that `recorder` has recorded. After the scan, `intact`
+/// says whether the data stayed complete in the meantime. The version and `merges` are those of the whole
+/// file, because `recorder` gives up when the version changes.
 pub(super) fn write(
     engine: &dyn Engine,
     region: &Region,

@@ -97,8 +97,8 @@ impl SplitPoints {
         (self.bytes, self.keys)
     }
 
-    /// Returns the keys to split at, or none if the Region is not too large. If the last part is so small that it fits
-    /// into the one before, it stays there.
+    /// Returns the keys to split at, or none if the Region is not too large. If the last part is so small
+    /// that it fits into the one before, it stays there.
     pub fn finish(mut self) -> Vec<Bytes> {
         let t = self.thresholds;
         if self.bytes < t.max_bytes && self.keys < t.max_keys {

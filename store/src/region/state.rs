@@ -1,4 +1,5 @@
-//! A Region's record on this store: range and peers, how far the log is applied, and what remains after the removal.
+//! A Region's record on this store: range and peers, how far the log is applied, and what remains after the
+//! removal.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -40,8 +41,8 @@ pub struct RegionState {
 pub enum StateStage {
     /// Has complete data.
     Normal = 0,
-    /// Was created by a message, and waits for its first snapshot. `region` is from the message, with the range that
-    /// the peer holds.
+    /// Was created by a message, and waits for its first snapshot. `region` is from the message, with the
+    /// range that the peer holds.
     Empty = 1,
     /// A snapshot is replacing its data, which is incomplete.
     Applying = 2,
@@ -95,8 +96,8 @@ impl RegionStates {
         decode(&keys::state_key(region), &value).map(Some)
     }
 
-    /// All records, in the order of their Region IDs. If one cannot be read, the call fails. It is then unknown which
-    /// keys that peer holds, and they could be given to another one.
+    /// All records, in the order of their Region IDs. If one cannot be read, the call fails. It is then
+    /// unknown which keys that peer holds, and they could be given to another one.
     pub fn all(&self) -> io::Result<Vec<RegionState>> {
         let (start, end) = keys::state_bounds();
         let mut states = Vec::new();

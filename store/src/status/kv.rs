@@ -24,9 +24,9 @@ pub struct Ask {
     limit: Option<usize>,
 }
 
-type Answer = Result<Json<Value>, (StatusCode, String)>;
+type KvResult = Result<Json<Value>, (StatusCode, String)>;
 
-pub async fn page(State(pages): State<Pages>, Query(ask): Query<Ask>) -> Answer {
+pub async fn page(State(pages): State<Pages>, Query(ask): Query<Ask>) -> KvResult {
     let work = tokio::task::spawn_blocking(move || match &ask.key {
         Some(key) => one(&pages, &unhex("key", key)?),
         None => list(&pages, &ask),
@@ -34,7 +34,7 @@ pub async fn page(State(pages): State<Pages>, Query(ask): Query<Ask>) -> Answer 
     work.await.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
 }
 
-fn one(pages: &Pages, key: &[u8]) -> Answer {
+fn one(pages: &Pages, key: &[u8]) -> KvResult {
     let core = &pages.core;
     let value = core.engine.get(&keys::data_key(key)).map_err(|error| failed(&error))?;
     let holder = core.regions.holding(key).map(|peer| peer.region_id().0);
@@ -46,7 +46,7 @@ fn one(pages: &Pages, key: &[u8]) -> Answer {
     })))
 }
 
-fn list(pages: &Pages, ask: &Ask) -> Answer {
+fn list(pages: &Pages, ask: &Ask) -> KvResult {
     let (start, end) = (ask.start.as_deref().unwrap_or_default(), ask.end.as_deref().unwrap_or_default());
     let range = KeyRange::new(unhex("start", start)?, unhex("end", end)?);
     let limit = ask.limit.unwrap_or(MAX_KEYS).min(MAX_KEYS);

@@ -1,6 +1,6 @@
 //! HTTP pages on a store's status address, for people, Prometheus and tests. PD reads `/config`.
 //!
-//! | path | answer |
+//! | path | response |
 //! |---|---|
 //! | `/ready` | 200 once the store has caught up since its start, else 503: see `readiness.rs` |
 //! | `/status` | version, ids, addresses, counts |
@@ -10,8 +10,8 @@
 //! | `/kv?key=HEX` | for debugging: a key in this store's engine; a local read that may be outdated |
 //! | `/kv?start=HEX&end=HEX&limit=N` | for debugging: the keys in this store's engine, of all peers |
 //!
-//! `/kv` exists only with the flag `--status-data`. If the configuration gives roles, it needs the role `read`. Clients that
-//! may not read it get `?` for the keys in `/regions`.
+//! `/kv` exists only with the flag `--status-data`. If the configuration gives roles, it needs the role
+//! `read`. Clients that may not read it get `?` for the keys in `/regions`.
 
 mod kv;
 pub mod metrics;
@@ -129,9 +129,9 @@ mod tests {
         let pages = Pages { core: core.clone(), readiness, address, data_dir };
         let client = ClientCertificate(name.into());
         let request = Request::get(path).extension(client).body(Body::empty()).unwrap();
-        let answer = router(pages).oneshot(request).await.unwrap();
-        let status = answer.status();
-        let body = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
+        let response = router(pages).oneshot(request).await.unwrap();
+        let status = response.status();
+        let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
         (status, String::from_utf8_lossy(&body).into_owned())
     }
 

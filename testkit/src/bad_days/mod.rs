@@ -42,7 +42,8 @@ pub async fn connect_together(member: &Member, count: usize, patience: Duration)
     Ok(connections.iter().filter(|connection| !matches!(connection, Ok(Ok(_)))).count())
 }
 
-/// Cancels `count` calls to a frozen leader. Returns whether a stream of timestamps on the same connection survives.
+/// Cancels `count` calls to a frozen leader. Returns whether a stream of timestamps on the same connection
+/// survives.
 pub async fn cancel_calls(leader: &Member, count: usize) -> Result<bool> {
     let server = BenchedServer::of(leader).await?;
     let channel = server.channel().await?;

@@ -53,9 +53,10 @@ impl NameServer {
         Ok(())
     }
 
-    /// Changes a command line so that the process asks only this server. Other processes keep their `resolv.conf`.
+    /// Changes a command line so that the process asks only this server. Other processes keep their
+    /// `resolv.conf`.
     fn serve(&self, start: &mut Start) -> Result<()> {
-        let file = start.folder.join("resolv.conf");
+        let file = start.directory.join("resolv.conf");
         std::fs::write(&file, format!("nameserver {}\n", self.address))?;
         let program = std::mem::replace(&mut start.program, "unshare".into());
         let script = r#"mount --bind "$0" /etc/resolv.conf && exec "$@""#;

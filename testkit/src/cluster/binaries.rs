@@ -54,8 +54,8 @@ pub fn find(package: &str, name: &str) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// `cargo test` and `cargo run` build only the programs of their own package, so the others would be missing or outdated.
-/// The Makefile builds all of them before it starts nextest or a tool.
+/// `cargo test` and `cargo run` build only the programs of their own package, so the others would be missing
+/// or outdated. The Makefile builds all of them before it starts nextest or a tool.
 fn build_for_cargo_test(package: &str, name: &str, directory: &Path) -> Result<()> {
     let variable = std::env::var_os;
     let Some(cargo) = variable("CARGO").filter(|_| variable("NEXTEST").is_none()) else { return Ok(()) };

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::wait::{TIMEOUT, eventually};
 
-/// Timeout of a whole request, since a stopped process never responds. It is longer than a member itself waits for a
-/// leader, for the last message of a member that is gone or for a leadership transfer.
+/// Timeout of a whole request, since a stopped process never responds. It is longer than a member itself
+/// waits for a leader, for the last message of a member that is gone or for a leadership transfer.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Pause before a request is repeated because there is no leader.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
@@ -43,10 +43,10 @@ pub async fn request(method: Method, url: &str) -> Result<(StatusCode, Bytes)> {
 
 /// Sends a request with a body. Returns status, content type and body.
 pub async fn send(method: Method, url: &str, body: &str) -> Result<(StatusCode, String, Bytes)> {
-    let answer = whole(method, url, body).await?;
-    let kind = answer.headers().get(hyper::header::CONTENT_TYPE);
+    let response = whole(method, url, body).await?;
+    let kind = response.headers().get(hyper::header::CONTENT_TYPE);
     let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default().to_owned();
-    Ok((answer.status(), kind, answer.into_body()))
+    Ok((response.status(), kind, response.into_body()))
 }
 
 /// Sends a request, and fails unless the response has this status and contains this text.
@@ -60,8 +60,8 @@ pub async fn expect(method: &str, url: &str, body: &str, status: u16, text: &str
     Ok(())
 }
 
-/// Sends a request that may be executed twice. Repeats it for at most [`TIMEOUT`] while the response is 503: there is no
-/// leader, or the result is unknown. On a busy machine the leader can change at any time.
+/// Sends a request that may be executed twice. Repeats it for at most [`TIMEOUT`] while the response is 503:
+/// there is no leader, or the result is unknown. On a busy machine the leader can change at any time.
 pub async fn by_leader(method: Method, url: &str, body: &str) -> Result<(StatusCode, String)> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -73,9 +73,10 @@ pub async fn by_leader(method: Method, url: &str, body: &str) -> Result<(StatusC
     }
 }
 
-/// Creates an operator through the member at `url`, and waits until PD accepts it. After a split, a move or an election,
-/// PD rejects operators until the Region has a leader, no pending peer and no other operator. Asking PD again is the only
-/// way to wait for this without a race, because a peer can fall behind at any time on a busy machine.
+/// Creates an operator through the member at `url`, and waits until PD accepts it. After a split, a move or
+/// an election, PD rejects operators until the Region has a leader, no pending peer and no other operator.
+/// Asking PD again is the only way to wait for this without a race, because a peer can fall behind at any
+/// time on a busy machine.
 pub async fn add_operator(url: &str, operator: &serde_json::Value) -> Result<()> {
     eventually(&format!("PD to accept {operator}"), 2 * TIMEOUT, async || {
         let (status, _, text) =
@@ -102,8 +103,9 @@ pub async fn exchange(request: Request<Vec<u8>>) -> Result<Response<Bytes>> {
         let (head, body) = client.request(request).await?.into_parts();
         Ok::<_, anyhow::Error>(Response::from_parts(head, body.collect().await?.to_bytes()))
     };
-    let done =
-        timeout(LIMIT, exchange).await.with_context(|| format!("{method} {url}: no answer in {LIMIT:?}"))?;
+    let done = timeout(LIMIT, exchange)
+        .await
+        .with_context(|| format!("{method} {url}: no response in {LIMIT:?}"))?;
     done.with_context(|| format!("{method} {url}"))
 }
 

@@ -22,9 +22,9 @@ pub enum Origin {
     Joins(String),
 }
 
-/// Writes the master key with this number into `folder`, and returns the section that encrypts with it.
-pub fn encryption_toml(folder: &Path, key: u8) -> Result<String> {
-    let path = folder.join(format!("master-{key}.key"));
+/// Writes the master key with this number into `directory`, and returns the section that encrypts with it.
+pub fn encryption_toml(directory: &Path, key: u8) -> Result<String> {
+    let path = directory.join(format!("master-{key}.key"));
     if !path.exists() {
         std::fs::write(&path, hex::encode([key; 32]) + "\n")?;
     }
@@ -36,9 +36,9 @@ pub fn encryption_toml(folder: &Path, key: u8) -> Result<String> {
 }
 
 impl Member {
-    /// Defines a member without starting it. Its data, configuration and log lie in `folder`.
+    /// Defines a member without starting it. Its data, configuration and log lie in `directory`.
     pub fn new(
-        folder: &Path,
+        directory: &Path,
         name: &str,
         client_port: u16,
         peer_port: u16,
@@ -46,11 +46,11 @@ impl Member {
         toml: &str,
         log_level: &str,
     ) -> Result<Member> {
-        let data = folder.join(name);
-        let config = folder.join(format!("{name}.toml"));
+        let data = directory.join(name);
+        let config = directory.join(format!("{name}.toml"));
         std::fs::write(&config, toml).with_context(|| format!("writing {}", config.display()))?;
         if std::env::var_os("ENCRYPTED").is_some() && !toml.contains("encryption") {
-            std::fs::write(&config, format!("{toml}\n{}", encryption_toml(folder, 1)?))?;
+            std::fs::write(&config, format!("{toml}\n{}", encryption_toml(directory, 1)?))?;
         }
         let (flag, value) = match origin {
             Origin::Begins(initial_cluster) => ("--initial-cluster", initial_cluster),
@@ -75,8 +75,8 @@ impl Member {
         let start = Start {
             program: binaries::pd_server()?,
             arguments: arguments.map(str::to_string).to_vec(),
-            log: folder.join(format!("{name}.log")),
-            folder: folder.to_path_buf(),
+            log: directory.join(format!("{name}.log")),
+            directory: directory.to_path_buf(),
         };
         Ok(Member { process: Process::new(name, start), client_port, peer_port, data })
     }

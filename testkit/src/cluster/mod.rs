@@ -1,4 +1,5 @@
-//! A cluster of real processes on loopback. Tests can start, stop, kill and restart its PD members and stores.
+//! A cluster of real processes on loopback. Tests can start, stop, kill and restart its PD members and
+//! stores.
 //!
 //! ```no_run
 //! # async fn example() -> anyhow::Result<()> {
@@ -11,9 +12,9 @@
 //! # }
 //! ```
 //!
-//! All data and logs are in one directory. It is removed at the end, unless [`Setup::keep`] is set or the program panics.
-//! With [`Setup::of_a_test`] it is removed only if the test calls [`Cluster::passed`]. Dropping the cluster kills every
-//! process. [`binaries`] finds the programs.
+//! All data and logs are in one directory. It is removed at the end, unless [`Setup::keep`] is set or the
+//! program panics. With [`Setup::of_a_test`] it is removed only if the test calls [`Cluster::passed`].
+//! Dropping the cluster kills every process. [`binaries`] finds the programs.
 
 pub mod binaries;
 pub mod http;
@@ -48,11 +49,11 @@ pub struct Setup {
     /// Number of stores. Each has its own process.
     pub stores: usize,
     /// Directory for data and logs. Without it, a new directory for temporary files.
-    pub folder: Option<PathBuf>,
+    pub directory: Option<PathBuf>,
     /// Keep the directory at the end.
     pub keep: bool,
-    /// Keep the directory unless [`Cluster::passed`] is called. A test that fails with an error drops its cluster without
-    /// a panic, and its logs are needed to find the cause.
+    /// Keep the directory unless [`Cluster::passed`] is called. A test that fails with an error drops its
+    /// cluster without a panic, and its logs are needed to find the cause.
     pub of_a_test: bool,
     /// Configuration of every PD member, in TOML.
     pub pd_toml: String,
@@ -68,8 +69,8 @@ pub struct Setup {
 /// Fixed ports, so that people know the addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PreferredPorts {
-    /// Client port of the first member. Each further member uses a port two higher. Peer ports are one above client
-    /// ports.
+    /// Client port of the first member. Each further member uses a port two higher. Peer ports are one above
+    /// client ports.
     pub pd: u16,
     /// Port of the first store. Each further store uses the next port.
     pub store: u16,
@@ -78,12 +79,13 @@ pub struct PreferredPorts {
 }
 
 impl Setup {
-    /// `members` PD members and `stores` stores. Regions split at 64 KiB, and stores send heartbeats every second.
+    /// `members` PD members and `stores` stores. Regions split at 64 KiB, and stores send heartbeats every
+    /// second.
     pub fn new(members: usize, stores: usize) -> Setup {
         Setup {
             members,
             stores,
-            folder: None,
+            directory: None,
             keep: false,
             of_a_test: false,
             pd_toml: String::new(),
@@ -109,7 +111,7 @@ pub struct Cluster {
     replaced: Vec<String>,
     disks: Vec<DiskImage>,
     // The last field, so that the processes are killed before their files are removed.
-    folder: ClusterFolder,
+    directory: ClusterDirectory,
 }
 
 impl Cluster {
@@ -128,14 +130,14 @@ impl Cluster {
 
     /// Chooses ports and directories without starting any process.
     pub fn prepare(setup: Setup) -> Result<Cluster> {
-        let folder = ClusterFolder::open(&setup)?;
+        let directory = ClusterDirectory::open(&setup)?;
         let mut cluster = Cluster {
             members: Vec::new(),
             stores: Vec::new(),
             replaced: Vec::new(),
             disks: Vec::new(),
             setup,
-            folder,
+            directory,
         };
         let mut addresses = Vec::new();
         for index in 0..cluster.setup.members {
@@ -149,7 +151,7 @@ impl Cluster {
             addresses.iter().map(|(name, _, peer)| format!("{name}=http://127.0.0.1:{peer}")).collect();
         for (name, client, peer) in addresses {
             let member = Member::new(
-                cluster.folder.path(),
+                cluster.directory.path(),
                 &name,
                 client,
                 peer,
@@ -177,7 +179,7 @@ impl Cluster {
         let name = format!("store-{}", index + 1);
         let pd = self.endpoints().join(",");
         let store = Store::new(
-            self.folder.path(),
+            self.directory.path(),
             &name,
             &pd,
             port,
@@ -189,15 +191,15 @@ impl Cluster {
         Ok(index)
     }
 
-    /// Adds a member that will join the group, without starting it. Returns its index. `name` may be that of a removed
-    /// member, because the new member has a separate directory.
+    /// Adds a member that will join the group, without starting it. Returns its index. `name` may be that of
+    /// a removed member, because the new member has a separate directory.
     pub fn prepare_joining_member(&mut self, name: &str, urls: &[String]) -> Result<usize> {
         let index = self.members.len();
         let (client, peer) = (self.port("PD", None)?, self.port("PD peers", None)?);
-        let folder = self.folder.path().join(format!("joining-{}", index + 1));
-        std::fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
+        let directory = self.directory.path().join(format!("joining-{}", index + 1));
+        std::fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
         let member = Member::new(
-            &folder,
+            &directory,
             name,
             client,
             peer,
@@ -241,7 +243,8 @@ impl Cluster {
         &mut self.stores
     }
 
-    /// Stalls the disks of these members together, and returns when they work again. Needs [`Setup::has_own_disks`].
+    /// Stalls the disks of these members together, and returns when they work again. Needs
+    /// [`Setup::has_own_disks`].
     pub async fn stall_disks(&self, members: &[usize], length: Duration) -> Result<()> {
         futures::future::try_join_all(members.iter().map(|member| self.disks[*member].stall(length)))
             .await
@@ -249,13 +252,13 @@ impl Cluster {
     }
 
     /// The directory with all data and logs.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Keeps data and logs at the end.
     pub fn keep_files(&mut self) {
-        self.folder.keep = true;
+        self.directory.keep = true;
     }
 
     /// Returns one message for each preferred port that was busy.
@@ -342,8 +345,9 @@ impl Cluster {
         .await
     }
 
-    /// Sends SIGTERM to the stores, waits for them, then does the same with the members. Kills processes that still run
-    /// after `limit`, which applies to each of the two groups. Returns the names of killed processes.
+    /// Sends SIGTERM to the stores, waits for them, then does the same with the members. Kills processes that
+    /// still run after `limit`, which applies to each of the two groups. Returns the names of killed
+    /// processes.
     pub async fn stop(&mut self, limit: Duration) -> Result<Vec<String>> {
         let stores: Vec<&mut Process> = self.stores.iter_mut().map(Store::process_mut).collect();
         let mut killed = stop_all(stores, limit).await?;
@@ -352,14 +356,14 @@ impl Cluster {
         Ok(killed)
     }
 
-    /// A test calls this at its end. Fails if a process panicked and keeps its log. Otherwise data and logs are
-    /// removed.
+    /// A test calls this at its end. Fails if a process panicked and keeps its log. Otherwise data and logs
+    /// are removed.
     pub fn passed(mut self) -> Result<()> {
         let members = self.members.iter().map(Member::process);
         for process in members.chain(self.stores.iter().map(Store::process)) {
             process.ensure_no_panic()?;
         }
-        self.folder.passed = true;
+        self.directory.passed = true;
         Ok(())
     }
 
@@ -405,23 +409,23 @@ pub async fn stores_up(client: &Client) -> Result<usize> {
 
 /// The directory of a cluster. It is removed or kept when the cluster is dropped.
 #[derive(Debug)]
-struct ClusterFolder {
+struct ClusterDirectory {
     path: PathBuf,
     keep: bool,
     /// False while a test has not called [`Cluster::passed`].
     passed: bool,
 }
 
-impl ClusterFolder {
-    fn open(setup: &Setup) -> Result<ClusterFolder> {
-        let path = match &setup.folder {
+impl ClusterDirectory {
+    fn open(setup: &Setup) -> Result<ClusterDirectory> {
+        let path = match &setup.directory {
             Some(path) => {
                 std::fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))?;
                 path.clone()
             }
             None => tempfile::Builder::new().prefix("cluster-").tempdir()?.keep(),
         };
-        Ok(ClusterFolder { path, keep: setup.keep, passed: !setup.of_a_test })
+        Ok(ClusterDirectory { path, keep: setup.keep, passed: !setup.of_a_test })
     }
 
     fn path(&self) -> &Path {
@@ -429,7 +433,7 @@ impl ClusterFolder {
     }
 }
 
-impl Drop for ClusterFolder {
+impl Drop for ClusterDirectory {
     fn drop(&mut self) {
         if self.keep {
             return;

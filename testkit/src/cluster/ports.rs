@@ -1,4 +1,5 @@
-//! Ports on loopback that belong to a test: for servers that are about to start, and for stores that nobody runs.
+//! Ports on loopback that belong to a test: for servers that are about to start, and for stores that nobody
+//! runs.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -9,15 +10,15 @@ use anyhow::{Context, Result, bail, ensure};
 use rand::Rng;
 use tokio::net::TcpSocket;
 
-/// Range of ports to choose from. It is below the ports that the system uses for outgoing connections, so that no
-/// connection takes a port before the server starts. It has none of the ports that stores have in recordings and old data
-/// directories.
+/// Range of ports to choose from. It is below the ports that the system uses for outgoing connections, so
+/// that no connection takes a port before the server starts. It has none of the ports that stores have in
+/// recordings and old data directories.
 const RANGE: std::ops::Range<u16> = 21_000..28_000;
 /// Attempts before giving up. If half of the range is busy, all attempts fail once in 2^64 cases.
 const TRIES: u32 = 64;
 
-/// Ports that this process has given out. They stay reserved while their server is down: servers listen on TCP, and the
-/// UDP socket of the same number shows other test processes that the port is taken.
+/// Ports that this process has given out. They stay reserved while their server is down: servers listen on
+/// TCP, and the UDP socket of the same number shows other test processes that the port is taken.
 static GIVEN: Mutex<BTreeMap<u16, UdpSocket>> = Mutex::new(BTreeMap::new());
 
 /// The sockets behind [`store_address`].
@@ -45,10 +46,12 @@ pub fn claim(port: u16) -> bool {
     true
 }
 
-/// Returns an address for a store that a test registers but does not run. The same `key` gives the same address.
+/// Returns an address for a store that a test registers but does not run. The same `key` gives the same
+/// address.
 ///
-/// PD connects to every registered store, so a fixed address such as `127.0.0.1:20160` could reach somebody's TiKV. This
-/// process binds the port without listening, so connections are refused and no other program can use it.
+/// PD connects to every registered store, so a fixed address such as `127.0.0.1:20160` could reach somebody's
+/// TiKV. This process binds the port without listening, so connections are refused and no other program can
+/// use it.
 pub fn store_address(key: u64) -> Result<String> {
     let mut stores = STORES.lock().unwrap_or_else(PoisonError::into_inner);
     let socket = match stores.entry(key) {
@@ -72,8 +75,8 @@ pub fn move_store(file: &mut [u8], recorded: &str) -> Result<String> {
     Ok(address)
 }
 
-/// Keeps servers away from a port until this process exits, for a store whose address cannot be replaced. Several tests
-/// can hold the same port.
+/// Keeps servers away from a port until this process exits, for a store whose address cannot be replaced.
+/// Several tests can hold the same port.
 pub fn hold(port: u16) -> Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseport(true)?;

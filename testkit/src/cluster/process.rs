@@ -18,7 +18,7 @@ pub struct Start {
     /// File for standard output and standard error. New output is appended.
     pub log: PathBuf,
     /// Working directory.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 /// A process that can be started several times. It is killed when dropped.
@@ -26,7 +26,8 @@ pub struct Start {
 pub struct Process {
     name: String,
     start: Start,
-    /// `Some` from the start until the child is reaped. A child that ended by itself stays here until it is waited for.
+    /// `Some` from the start until the child is reaped. A child that ended by itself stays here until it is
+    /// waited for.
     child: Option<Child>,
     starts: u32,
 }
@@ -97,7 +98,7 @@ impl Process {
         }
         let child = command
             .args(&self.start.arguments)
-            .current_dir(&self.start.folder)
+            .current_dir(&self.start.directory)
             .stdin(Stdio::null())
             .stdout(open()?)
             .stderr(open()?)
@@ -254,23 +255,23 @@ mod tests {
     use super::*;
 
     fn shell(script: &str) -> (tempfile::TempDir, Process) {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let start = Start {
             program: "/bin/sh".into(),
             arguments: vec!["-c".to_string(), script.to_string()],
-            log: folder.path().join("log"),
-            folder: folder.path().to_path_buf(),
+            log: directory.path().join("log"),
+            directory: directory.path().to_path_buf(),
         };
         let mut process = Process::new("shell", start);
         process.start().unwrap();
-        (folder, process)
+        (directory, process)
     }
 
     const LONG: Duration = Duration::from_secs(20);
 
     #[test]
     fn an_end_by_itself_is_reported_with_the_log() {
-        let (_folder, mut process) = shell("echo out of luck; exit 3");
+        let (_directory, mut process) = shell("echo out of luck; exit 3");
         while process.is_running() {
             std::thread::sleep(LOOK_INTERVAL);
         }
@@ -281,17 +282,17 @@ mod tests {
 
     #[test]
     fn a_panic_in_the_log_is_found() {
-        let (_folder, mut process) = shell("echo \"thread 'x' panicked at a.rs:1\" >&2");
+        let (_directory, mut process) = shell("echo \"thread 'x' panicked at a.rs:1\" >&2");
         process.wait_end(LONG).unwrap();
         assert!(process.ensure_no_panic().unwrap_err().to_string().contains("a.rs:1"));
-        let (_folder, mut process) = shell("echo 'no panic today'");
+        let (_directory, mut process) = shell("echo 'no panic today'");
         process.wait_end(LONG).unwrap();
         process.ensure_no_panic().unwrap();
     }
 
     #[test]
     fn a_deaf_process_is_killed_in_the_end() {
-        let (_folder, mut process) = shell("trap '' TERM; echo ready; while :; do sleep 0.05; done");
+        let (_directory, mut process) = shell("trap '' TERM; echo ready; while :; do sleep 0.05; done");
         while !process.log_text().unwrap().contains("ready") {
             std::thread::sleep(LOOK_INTERVAL);
         }
@@ -306,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_paused_process_can_be_killed() {
-        let (_folder, mut process) = shell("sleep 600");
+        let (_directory, mut process) = shell("sleep 600");
         process.pause().unwrap();
         assert!(process.is_running());
         process.kill().unwrap();

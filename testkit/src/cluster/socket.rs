@@ -1,7 +1,7 @@
 //! Shows how many bytes wait in the socket of a paused process.
 //!
-//! From outside, ordinary connections look alike. A connection from its own loopback address can be identified, because
-//! the kernel lists each socket with both addresses and the number of unread bytes.
+//! From outside, ordinary connections look alike. A connection from its own loopback address can be
+//! identified, because the kernel lists each socket with both addresses and the number of unread bytes.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
@@ -16,7 +16,8 @@ const SOCKETS: &str = "/proc/net/tcp";
 /// Source address of watched connections. All of 127.0.0.0/8 is loopback.
 const OWN: Ipv4Addr = Ipv4Addr::new(127, 87, 0, 1);
 
-/// A connection for which the number of unread bytes at the server is known. It sends no pings, only requests.
+/// A connection for which the number of unread bytes at the server is known. It sends no pings, only
+/// requests.
 #[derive(Debug)]
 pub struct WatchedConnection {
     pub channel: Channel,
@@ -36,8 +37,8 @@ impl WatchedConnection {
         Ok(WatchedConnection { channel, server })
     }
 
-    /// Returns the bytes that the server has received on this connection and not read. Fails if the connection no
-    /// longer exists.
+    /// Returns the bytes that the server has received on this connection and not read. Fails if the
+    /// connection no longer exists.
     pub fn unread(&self) -> Result<u64> {
         let listed = std::fs::read_to_string(SOCKETS).with_context(|| format!("reading {SOCKETS}"))?;
         let unread = unread(&listed, self.server, OWN);
@@ -55,8 +56,8 @@ impl WatchedConnection {
     }
 }
 
-/// Sums the receive queues of the sockets at `server` that are connected to `client`. `None` if there is no such
-/// socket.
+/// Sums the receive queues of the sockets at `server` that are connected to `client`. `None` if there is no
+/// such socket.
 fn unread(listed: &str, server: SocketAddrV4, client: Ipv4Addr) -> Option<u64> {
     let hex = |address: Ipv4Addr| format!("{:08X}", u32::from_ne_bytes(address.octets()));
     let ours = format!("{}:{:04X}", hex(*server.ip()), server.port());

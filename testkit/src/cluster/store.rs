@@ -8,8 +8,9 @@ use serde::Deserialize;
 use super::process::{Process, Start};
 use super::{binaries, http};
 
-/// Regions that are small enough to split during a test, and frequent store heartbeats. Region heartbeats keep TiKV's
-/// interval. A test that waits for Region sizes or down peers sets `pd-heartbeat-tick-interval` itself.
+/// Regions that are small enough to split during a test, and frequent store heartbeats. Region heartbeats
+/// keep TiKV's interval. A test that waits for Region sizes or down peers sets `pd-heartbeat-tick-interval`
+/// itself.
 pub(super) const QUICK_TOML: &str = "\
 [coprocessor]
 region-split-size = \"64KiB\"
@@ -54,7 +55,7 @@ pub struct HeldPeer {
 
 impl Store {
     pub(super) fn new(
-        folder: &Path,
+        directory: &Path,
         name: &str,
         pd: &str,
         port: u16,
@@ -62,8 +63,8 @@ impl Store {
         toml: &str,
         log_level: &str,
     ) -> Result<Store> {
-        let data = folder.join(name);
-        let config = folder.join(format!("{name}.toml"));
+        let data = directory.join(name);
+        let config = directory.join(format!("{name}.toml"));
         std::fs::write(&config, toml).with_context(|| format!("writing {}", config.display()))?;
         let arguments = [
             "--pd",
@@ -83,8 +84,8 @@ impl Store {
         let start = Start {
             program: binaries::store()?,
             arguments: arguments.map(str::to_string).to_vec(),
-            log: folder.join(format!("{name}.log")),
-            folder: folder.to_path_buf(),
+            log: directory.join(format!("{name}.log")),
+            directory: directory.to_path_buf(),
         };
         Ok(Store { process: Process::new(name, start), port, status_port, data })
     }
@@ -116,8 +117,8 @@ impl Store {
         &mut self.process
     }
 
-    /// Makes the process run `other` as well from its next start on, as a node with several stores. `other` still
-    /// answers on its status address, but has no process of its own and must not be started.
+    /// Makes the process run `other` as well from its next start on, as a node with several stores. `other`
+    /// still responds on its status address, but has no process of its own and must not be started.
     ///
     /// # Errors
     ///

@@ -11,11 +11,12 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// Pause between two checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Time that the last check may take after the deadline. Without it, a paused process would block the check for ever.
+/// Time that the last check may take after the deadline. Without it, a paused process would block the check
+/// for ever.
 const LAST_LOOK_MAX: Duration = Duration::from_secs(5);
 
-/// Waits that took at least this long are printed (see them with `--nocapture`), because tests in CI should wait for
-/// nothing but work.
+/// Waits that took at least this long are printed (see them with `--nocapture`), because tests in CI should
+/// wait for nothing but work.
 const REPORTED_FROM: Duration = Duration::from_secs(2);
 
 /// Repeats `look` until it succeeds. After `limit`, returns an error with the last error of `look`.

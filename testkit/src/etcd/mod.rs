@@ -20,14 +20,14 @@ pub struct RealEtcd {
 }
 
 impl RealEtcd {
-    /// Starts an etcd with its data in `folder`, and waits until it answers.
-    pub async fn start(folder: &Path) -> Result<Self> {
-        let mut group = Self::start_group(folder, 1).await?;
+    /// Starts an etcd with its data in `directory`, and waits until it responds.
+    pub async fn start(directory: &Path) -> Result<Self> {
+        let mut group = Self::start_group(directory, 1).await?;
         group.pop().context("a group of one has a member")
     }
 
-    /// Starts a group with its data in `folder`, and waits until each member answers.
-    pub async fn start_group(folder: &Path, members: usize) -> Result<Vec<Self>> {
+    /// Starts a group with its data in `directory`, and waits until each member responds.
+    pub async fn start_group(directory: &Path, members: usize) -> Result<Vec<Self>> {
         let mut addresses = Vec::new();
         for number in 1..=members {
             addresses.push((format!("etcd-{number}"), local_url()?, local_url()?));
@@ -36,7 +36,7 @@ impl RealEtcd {
         let initial = initial.join(",");
         let mut group = Vec::new();
         for (name, url, peer) in addresses {
-            group.push(Self::spawn(folder, &name, url, &peer, &initial)?);
+            group.push(Self::spawn(directory, &name, url, &peer, &initial)?);
         }
         for member in &group {
             eventually("etcd", TIMEOUT, async || EtcdClient::connect(&member.url).await?.revision().await)
@@ -45,8 +45,8 @@ impl RealEtcd {
         Ok(group)
     }
 
-    fn spawn(folder: &Path, name: &str, url: String, peer: &str, initial_cluster: &str) -> Result<Self> {
-        let data = folder.join(name);
+    fn spawn(directory: &Path, name: &str, url: String, peer: &str, initial_cluster: &str) -> Result<Self> {
+        let data = directory.join(name);
         let arguments = [
             "--name",
             name,
@@ -66,8 +66,8 @@ impl RealEtcd {
         let start = Start {
             program: PathBuf::from("etcd"),
             arguments: arguments.map(str::to_owned).to_vec(),
-            log: folder.join(format!("{name}.log")),
-            folder: folder.to_path_buf(),
+            log: directory.join(format!("{name}.log")),
+            directory: directory.to_path_buf(),
         };
         let mut process = Process::new(name, start);
         process.start()?;

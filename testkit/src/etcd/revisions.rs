@@ -6,7 +6,7 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb;
 
-use super::{Answer, Operation};
+use super::{Operation, Reply};
 
 /// Added to revisions that do not exist yet. PD does not reach them during a test.
 const FUTURE: i64 = 1 << 40;
@@ -26,8 +26,8 @@ impl Revisions {
         self.0.last().map_or(0, |(etcd, _)| *etcd)
     }
 
-    /// Records the revisions after an operation. If etcd's revision is the same as before, the operation has written
-    /// nothing.
+    /// Records the revisions after an operation. If etcd's revision is the same as before, the operation has
+    /// written nothing.
     pub fn note(&mut self, etcd: i64, pd: i64) {
         if etcd > self.newest() {
             self.0.push((etcd, pd));
@@ -91,27 +91,27 @@ impl Revisions {
     }
 
     /// Translates the revisions in a response from PD to etcd.
-    pub fn answer(&self, mut answer: Answer) -> Answer {
-        match &mut answer {
-            Answer::Range(range) => self.found(range),
-            Answer::Put(put) => {
+    pub fn respond(&self, mut response: Reply) -> Reply {
+        match &mut response {
+            Reply::Range(range) => self.found(range),
+            Reply::Put(put) => {
                 self.header(&mut put.header);
                 put.prev_kv.iter_mut().for_each(|kv| self.key_value(kv));
             }
-            Answer::Delete(delete) => {
+            Reply::Delete(delete) => {
                 self.header(&mut delete.header);
                 delete.prev_kvs.iter_mut().for_each(|kv| self.key_value(kv));
             }
-            Answer::Txn(txn) => self.done(txn),
-            Answer::Compact(compact) => self.header(&mut compact.header),
-            Answer::Grant(grant) => self.header(&mut grant.header),
-            Answer::Revoke(revoke) => self.header(&mut revoke.header),
-            Answer::KeepAlive(renewed) => self.header(&mut renewed.header),
-            Answer::TimeToLive(time) => self.header(&mut time.header),
-            Answer::Leases(leases) => self.header(&mut leases.header),
-            Answer::Refused(..) => {}
+            Reply::Txn(txn) => self.done(txn),
+            Reply::Compact(compact) => self.header(&mut compact.header),
+            Reply::Grant(grant) => self.header(&mut grant.header),
+            Reply::Revoke(revoke) => self.header(&mut revoke.header),
+            Reply::KeepAlive(renewed) => self.header(&mut renewed.header),
+            Reply::TimeToLive(time) => self.header(&mut time.header),
+            Reply::Leases(leases) => self.header(&mut leases.header),
+            Reply::Refused(..) => {}
         }
-        answer
+        response
     }
 
     fn found(&self, range: &mut RangeResponse) {
@@ -148,7 +148,8 @@ impl Revisions {
         kv.mod_revision = self.exact(kv.mod_revision);
     }
 
-    /// The revision of a key must be that of a known write. Returns -1 if it is not, so that the comparison fails.
+    /// The revision of a key must be that of a known write. Returns -1 if it is not, so that the comparison
+    /// fails.
     fn exact(&self, pd: i64) -> i64 {
         let etcd = self.to_etcd(pd);
         if pd == 0 || self.to_pd(etcd) == pd { etcd } else { -1 }

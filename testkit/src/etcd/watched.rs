@@ -29,14 +29,14 @@ type EventsByWatch = Arc<Mutex<BTreeMap<i64, Vec<Event>>>>;
 pub struct WatchedKeys {
     requests: mpsc::Sender<WatchRequest>,
     /// All responses without events.
-    answers: mpsc::UnboundedReceiver<WatchResponse>,
+    responses: mpsc::UnboundedReceiver<WatchResponse>,
     events: EventsByWatch,
 }
 
 impl WatchedKeys {
     pub async fn open(client: &EtcdClient) -> Result<Self> {
         let (requests, asked) = mpsc::channel(16);
-        let (send, answers) = mpsc::unbounded_channel();
+        let (send, responses) = mpsc::unbounded_channel();
         let events = EventsByWatch::default();
         // The server sends the response headers only after the first request.
         let (channel, seen) = (client.channel.clone(), Arc::clone(&events));
@@ -45,20 +45,20 @@ impl WatchedKeys {
                 return;
             };
             let mut stream = stream.into_inner();
-            while let Some(Ok(mut answer)) = stream.next().await {
+            while let Some(Ok(mut response)) = stream.next().await {
                 let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
-                if answer.created {
+                if response.created {
                     // The ID may have belonged to another watch before.
-                    seen.insert(answer.watch_id, Vec::new());
+                    seen.insert(response.watch_id, Vec::new());
                 }
-                if answer.events.is_empty() {
-                    let _ = send.send(answer);
+                if response.events.is_empty() {
+                    let _ = send.send(response);
                 } else {
-                    seen.entry(answer.watch_id).or_default().append(&mut answer.events);
+                    seen.entry(response.watch_id).or_default().append(&mut response.events);
                 }
             }
         });
-        Ok(Self { requests, answers, events })
+        Ok(Self { requests, responses, events })
     }
 
     /// Opens a watch and returns the response.
@@ -77,12 +77,12 @@ impl WatchedKeys {
 
     async fn ask(&mut self, request: RequestUnion) -> Result<WatchResponse> {
         self.requests.send(WatchRequest { request_union: Some(request) }).await?;
-        self.answer().await
+        self.respond().await
     }
 
     /// The next response without events.
-    pub async fn answer(&mut self) -> Result<WatchResponse> {
-        timeout(TIMEOUT, self.answers.recv()).await?.context("the stream of watches has ended")
+    pub async fn respond(&mut self) -> Result<WatchResponse> {
+        timeout(TIMEOUT, self.responses.recv()).await?.context("the stream of watches has ended")
     }
 
     /// The events of a watch so far.
@@ -92,8 +92,8 @@ impl WatchedKeys {
     }
 }
 
-/// Adds the events of a watch to `seen`. When its member fails, the watch is opened again after the last event. This returns
-/// only if the member cancels the watch.
+/// Adds the events of a watch to `seen`. When its member fails, the watch is opened again after the last
+/// event. This returns only if the member cancels the watch.
 pub async fn follow(
     client: EtcdClient,
     mut asked: WatchCreateRequest,
@@ -102,16 +102,16 @@ pub async fn follow(
     loop {
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(asked.clone())) };
         let requests = tokio_stream::iter([request]).chain(tokio_stream::pending());
-        if let Ok(answers) = WatchClient::new(client.channel.clone()).watch(requests).await {
-            let mut answers = answers.into_inner();
-            while let Some(Ok(mut answer)) = answers.next().await {
-                if answer.canceled {
-                    return format!("{asked:?} was cancelled: {answer:?}");
+        if let Ok(responses) = WatchClient::new(client.channel.clone()).watch(requests).await {
+            let mut responses = responses.into_inner();
+            while let Some(Ok(mut response)) = responses.next().await {
+                if response.canceled {
+                    return format!("{asked:?} was cancelled: {response:?}");
                 }
-                if let Some(last) = answer.events.last().and_then(|event| event.kv.as_ref()) {
+                if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
                     asked.start_revision = last.mod_revision + 1;
                 }
-                seen.lock().unwrap_or_else(PoisonError::into_inner).append(&mut answer.events);
+                seen.lock().unwrap_or_else(PoisonError::into_inner).append(&mut response.events);
             }
         }
         sleep(REOPEN_PAUSE).await;

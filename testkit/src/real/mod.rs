@@ -1,6 +1,7 @@
 //! Clusters with the real TiKV and TiDB on loopback, for `make test-real` and the playground.
 //!
-//! [`RealCluster`] starts and stops the processes. A test uses a [`Scenario`], which adds a load and watches the health status.
+//! [`RealCluster`] starts and stops the processes. A test uses a [`Scenario`], which adds a load and watches
+//! the health status.
 
 mod alarms;
 mod pd_ctl;
@@ -86,7 +87,7 @@ impl RealCluster {
                 tls_flags.extend([flag.to_owned(), file.display().to_string()]);
             }
         }
-        let pd = PdCtl { url, tls_flags, directory: std::path::absolute(group.folder())? };
+        let pd = PdCtl { url, tls_flags, directory: std::path::absolute(group.directory())? };
         let mut cluster =
             RealCluster { options, tikv: Vec::new(), tidb: Vec::new(), tools: Vec::new(), pd, group };
         (0..cluster.options.setup.members).try_for_each(|index| cluster.adapt_member(index))?;
@@ -249,7 +250,8 @@ impl RealCluster {
         Ok(sql)
     }
 
-    /// Defines a process of a tool such as BR, which runs in the subdirectory `name`. The words of `line` are its arguments.
+    /// Defines a process of a tool such as BR, which runs in the subdirectory `name`. The words of `line` are
+    /// its arguments.
     pub fn tool(&self, program: Program, name: &str, line: &str) -> Result<Process> {
         server::process(&self.options.programs.path(program)?, &self.directory().join(name), line)
     }
@@ -282,7 +284,8 @@ impl RealCluster {
         .await
     }
 
-    /// Waits until `check` accepts the Region. Until then it repeats `pd-ctl operator add`, which PD may reject for a while.
+    /// Waits until `check` accepts the Region. Until then it repeats `pd-ctl operator add`, which PD may
+    /// reject for a while.
     pub async fn operate(&self, operator: &str, region: u64, check: impl Fn(&Region) -> bool) -> Result<()> {
         self.until(operator, async || {
             let found = self.pd.region(region).await?;
@@ -314,7 +317,8 @@ impl RealCluster {
         self.processes().find_map(Process::premature_end).map_or(Ok(()), |crash| Err(anyhow!(crash)))
     }
 
-    /// Fails if a server has crashed. Otherwise it stops the cluster, and removes its files unless they are to be kept.
+    /// Fails if a server has crashed. Otherwise it stops the cluster, and removes its files unless they are
+    /// to be kept.
     pub fn passed(self) -> Result<()> {
         self.ensure_no_crash()?;
         drop((self.tools, self.tidb, self.tikv));

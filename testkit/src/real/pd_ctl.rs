@@ -46,7 +46,8 @@ impl Region {
         self.peers.iter().any(|peer| peer.store_id == store)
     }
 
-    /// Whether the Region has a leader and exactly `count` peers, all of which are voters that have caught up.
+    /// Whether the Region has a leader and exactly `count` peers, all of which are voters that have caught
+    /// up.
     pub fn has_voters(&self, count: usize) -> bool {
         let all_vote = self.peers.iter().all(|peer| peer.role_name == "Voter");
         self.peers.len() == count && all_vote && self.pending_peers.is_empty() && self.leader.id != 0

@@ -36,7 +36,8 @@ impl Program {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Programs {
-    /// All programs are in this directory. tikv/pd is called `tikv-pd-server` there, so that it is not mistaken for ours.
+    /// All programs are in this directory. tikv/pd is called `tikv-pd-server` there, so that it is not
+    /// mistaken for ours.
     Directory(PathBuf),
     /// The programs are those of one version in tiup's directory of components.
     Tiup { components: PathBuf, version: String },

@@ -39,7 +39,8 @@ impl Scenario {
         Scenario::start_with(Scenario::options(members, stores)?).await
     }
 
-    /// Returns once the cluster is healthy and the load runs. With fewer than three stores, each has every Region.
+    /// Returns once the cluster is healthy and the load runs. With fewer than three stores, each has every
+    /// Region.
     pub async fn start_with(options: Options) -> Result<Scenario> {
         let replicas = options.setup.stores.min(3);
         let mut cluster = RealCluster::prepare(options)?;

@@ -1,4 +1,5 @@
-//! The command lines and configurations of TiKV and TiDB. They listen on loopback only and connect to nothing else.
+//! The command lines and configurations of TiKV and TiDB. They listen on loopback only and connect to nothing
+//! else.
 
 use std::path::Path;
 
@@ -8,8 +9,8 @@ use toml::{Table, Value};
 use super::Sql;
 use crate::cluster::{Process, Start, ports};
 
-/// Lets several TiKV share a small machine. Heartbeats are more frequent than usual, so that tests wait less. A busy machine
-/// would look like a slow disk or network with the default intervals of inspection.
+/// Lets several TiKV share a small machine. Heartbeats are more frequent than usual, so that tests wait less.
+/// A busy machine would look like a slow disk or network with the default intervals of inspection.
 pub const TIKV_TOML: &str = r#"
 storage.reserve-space = "0KiB"
 storage.block-cache.capacity = "128MiB"
@@ -23,7 +24,8 @@ raftstore.inspect-interval = "5s"
 raftstore.inspect-network-interval = "5s"
 "#;
 
-/// Without `split-table`, the system tables share one Region instead of having about 60, which shortens every test.
+/// Without `split-table`, the system tables share one Region instead of having about 60, which shortens every
+/// test.
 pub const TIDB_TOML: &str = r#"
 socket = ""
 enable-telemetry = false
@@ -95,7 +97,7 @@ pub(super) fn process(program: &Path, directory: &Path, line: &str) -> Result<Pr
         program: program.to_owned(),
         arguments: line.split_whitespace().map(str::to_owned).collect(),
         log: directory.join("output.log"),
-        folder: directory.to_owned(),
+        directory: directory.to_owned(),
     };
     Ok(Process::new(&directory.file_name().unwrap_or_default().to_string_lossy(), start))
 }

@@ -21,7 +21,8 @@ impl Sql {
         Ok(timeout(DEADLINE, Conn::new(options.user(Some("root")).db_name(Some("test")))).await??)
     }
 
-    /// Executes statements that are separated by semicolons in one session, and returns the rows of the last one.
+    /// Executes statements that are separated by semicolons in one session, and returns the rows of the last
+    /// one.
     pub async fn rows<T: FromRow + Send + 'static>(self, statements: &str) -> Result<Vec<T>> {
         let mut connection = self.connect().await?;
         let mut rows = Vec::new();
@@ -54,8 +55,8 @@ impl Sql {
         self.one("BEGIN; SELECT @@tidb_current_ts").await
     }
 
-    /// Creates a table with the columns `id`, `a` and `b`. Its IDs are the first `rows` multiples of 1,000, because TiDB
-    /// does not split a table into smaller ranges.
+    /// Creates a table with the columns `id`, `a` and `b`. Its IDs are the first `rows` multiples of 1,000,
+    /// because TiDB does not split a table into smaller ranges.
     pub async fn create_table(self, name: &str, rows: u64) -> Result<()> {
         let values: Vec<String> = (0..rows).map(|row| format!("({}, 0, 0)", row * 1000)).collect();
         self.run(&format!(

@@ -1,7 +1,8 @@
 //! A load of SQL transfers between accounts, which checks its data while it runs.
 //!
-//! In the table `accounts`, column `a` is the balance and `b` counts the transfers of an account. Every snapshot must have a
-//! total balance of zero, all transfers that were acknowledged before it, and none that were not sent.
+//! In the table `accounts`, column `a` is the balance and `b` counts the transfers of an account. Every
+//! snapshot must have a total balance of zero, all transfers that were acknowledged before it, and none that
+//! were not sent.
 
 use std::fmt;
 use std::sync::Arc;

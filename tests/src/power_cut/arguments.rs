@@ -10,8 +10,8 @@ use testkit::external;
 
 use super::{CutOperation, CutPlan, CutReport, NameSyncs, cut_power, run};
 
-/// Simulates power cuts of members and stores from a record of their file operations, and checks that no acknowledged
-/// data is lost.
+/// Simulates power cuts of members and stores from a record of their file operations, and checks that no
+/// acknowledged data is lost.
 #[derive(Debug, Parser)]
 #[command(name = "power-cuts")]
 pub struct PowerCutArguments {
@@ -27,8 +27,8 @@ pub struct PowerCutArguments {
     /// How file names become durable
     #[arg(long, value_name = "MODEL", default_value = "strict")]
     names: NameSyncs,
-    /// Ignore syncs of these paths, to show that the checks find a missing sync: `store-1/data/*`, `*/` for all
-    /// directories, or `each` for one path after the other
+    /// Ignore syncs of these paths, to show that the checks find a missing sync: `store-1/data/*`, `*/` for
+    /// all directories, or `each` for one path after the other
     #[arg(long, value_name = "PATH")]
     ignore: Option<String>,
     /// Repeat the check on the disks that a failed cut left in this directory
@@ -53,9 +53,9 @@ pub fn main() -> ExitCode {
 }
 
 fn work(arguments: PowerCutArguments) -> Result<()> {
-    if let Some(folder) = arguments.repeat {
+    if let Some(directory) = arguments.repeat {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(run::repeat(&folder))?;
+        runtime.block_on(run::repeat(&directory))?;
         println!("everything is there");
         return Ok(());
     }
@@ -96,9 +96,9 @@ pub fn judge(reports: &[CutReport], seed: u64) -> Result<()> {
     let mut text = String::new();
     for report in reports {
         for failure in &report.failures {
-            let (name, folder) = (report.operation.name(), failure.folder.display());
+            let (name, directory) = (report.operation.name(), failure.directory.display());
             text += &format!(
-                "seed {seed}, {name}, cut {}: {}\n  make power-cuts ARGS=\"--repeat {folder}\"\n",
+                "seed {seed}, {name}, cut {}: {}\n  make power-cuts ARGS=\"--repeat {directory}\"\n",
                 failure.cut, failure.reason
             );
         }

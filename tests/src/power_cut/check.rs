@@ -1,4 +1,5 @@
-//! Checks after a power cut that every process starts and keeps running, and that no acknowledged data is lost.
+//! Checks after a power cut that every process starts and keeps running, and that no acknowledged data is
+//! lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use super::ledger::{Expected, KeyWrites, WriteSpace};
 use super::machine::{Machine, ProcessRole};
 use crate::writes::{again, stock_raw_client};
 
-/// Timeout of all checks after one cut, which usually take some seconds. A Region that cannot start never responds.
+/// Timeout of all checks after one cut, which usually take some seconds. A Region that cannot start never
+/// responds.
 const CHECK_MAX: Duration = Duration::from_secs(90);
 /// Interval at which the processes are checked for an unexpected end.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -27,7 +29,7 @@ pub async fn check(machines: &[Machine], expected: &Expected) -> Result<()> {
         checked = timeout(CHECK_MAX, check_data(machines, expected)) => {
             checked.with_context(|| {
                 let logs: Vec<String> = processes.iter().map(Process::log_tail).collect();
-                format!("no answer within {} s; the logs end with\n{}", CHECK_MAX.as_secs(), logs.join("\n"))
+                format!("no response within {} s; the logs end with\n{}", CHECK_MAX.as_secs(), logs.join("\n"))
             })?
         },
     };
@@ -136,7 +138,7 @@ async fn check_stores(members: &[String], stores: &[String], expected: &Expected
         check_regions(&newest, expected)
     })
     .await?;
-    // A single store has already answered for all keys.
+    // A single store has already responded for all keys.
     for store in stores.iter().filter(|_| stores.len() > 1) {
         for (key, writes) in expected.keys(WriteSpace::Raw) {
             eventually("a replica", TIMEOUT, async || check_replica(store, key, writes).await).await?;
@@ -145,7 +147,8 @@ async fn check_stores(members: &[String], stores: &[String], expected: &Expected
     Ok(())
 }
 
-/// Checks that the Regions cover the key space without gaps, and that none has an older epoch than before the cut.
+/// Checks that the Regions cover the key space without gaps, and that none has an older epoch than before the
+/// cut.
 fn check_regions(regions: &BTreeMap<u64, HeldRegion>, expected: &Expected) -> Result<()> {
     for (id, (version, conf_ver)) in &expected.regions {
         let found = regions.get(id).with_context(|| format!("Region {id} is gone"))?;
@@ -163,8 +166,8 @@ fn check_regions(regions: &BTreeMap<u64, HeldRegion>, expected: &Expected) -> Re
     Ok(())
 }
 
-/// Checks that a store with a replica of a key has its value. The store may become leader later and would answer with
-/// this value.
+/// Checks that a store with a replica of a key has its value. The store may become leader later and would
+/// respond with this value.
 async fn check_replica(store: &str, key: &str, writes: &KeyWrites) -> Result<()> {
     let page = http::get_json(&format!("{store}/kv?key={}", hex::encode_upper(key))).await?;
     if page["region"].is_null() {

@@ -93,12 +93,12 @@ pub async fn read_meta(url: &str) -> Result<Vec<(String, Bytes)>> {
     let (mut key, mut found) = (Bytes::from_static(META_PREFIX.as_bytes()), Vec::new());
     loop {
         let get = GetRequest { key, range_end: META_END.into(), ..Default::default() };
-        let answer = client.get(get).await?.into_inner();
-        for pair in answer.kvs {
+        let response = client.get(get).await?.into_inner();
+        for pair in response.kvs {
             let name = pair.key.strip_prefix(META_PREFIX.as_bytes()).context("a key of others")?;
             found.push((String::from_utf8(name.to_vec())?, pair.value));
         }
-        if !answer.more {
+        if !response.more {
             return Ok(found);
         }
         let (last, _) = found.last().context("more, but no key")?;
@@ -111,8 +111,8 @@ pub async fn connect(endpoints: &[String]) -> Result<Client> {
     Client::connect_with(endpoints, options).await.context("connecting to PD")
 }
 
-/// Repeatedly requests timestamps and IDs, reads members and Regions, and records the responses. Runs until it is
-/// dropped. Errors are normal here, because processes start and end.
+/// Repeatedly requests timestamps and IDs, reads members and Regions, and records the responses. Runs until
+/// it is dropped. Errors are normal here, because processes start and end.
 pub async fn observe(ledger: Arc<FactLedger>, endpoints: Vec<String>, stores: Vec<String>) {
     let options = Options { call_timeout: OBSERVE_MAX, ..Options::default() };
     loop {
@@ -135,7 +135,7 @@ async fn observe_once(ledger: &FactLedger, client: &Client, stores: &[String]) -
         ledger.note(Fact::Bootstrapped);
     }
     for store in stores {
-        // A store that was not started yet does not answer.
+        // A store that was not started yet does not respond.
         for region in held_regions(store).await.unwrap_or_default() {
             ledger.note(Fact::Region(region.id, region.version, region.conf_ver));
         }

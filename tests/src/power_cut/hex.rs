@@ -1,5 +1,5 @@
-//! Decodes hexadecimal text. It must be fast even without compiler optimisation, because records and stores produce
-//! megabytes of such text.
+//! Decodes hexadecimal text. It must be fast even without compiler optimisation, because records and stores
+//! produce megabytes of such text.
 
 /// Value of each hexadecimal digit, by character code.
 const DIGITS: [u8; 256] = {

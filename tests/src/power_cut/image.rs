@@ -95,14 +95,14 @@ mod tests {
             ("a/empty".into(), Some(FileContent::default())),
         ]
         .into();
-        let folder = tempfile::tempdir().unwrap();
-        write(folder.path(), &image).unwrap();
-        let found = read(folder.path(), Path::new("a")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        write(directory.path(), &image).unwrap();
+        let found = read(directory.path(), Path::new("a")).unwrap();
         compare(&image, &found).unwrap();
         assert!(compare(&image, &Image::new()).is_err());
-        fs::write(folder.path().join("a/b"), "other").unwrap();
+        fs::write(directory.path().join("a/b"), "other").unwrap();
         let reported =
-            compare(&image, &read(folder.path(), Path::new("a")).unwrap()).unwrap_err().to_string();
+            compare(&image, &read(directory.path(), Path::new("a")).unwrap()).unwrap_err().to_string();
         assert_eq!(reported, "a/b differs: lengths (20000, 5), first page Some(0)");
     }
 }

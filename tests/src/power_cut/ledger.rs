@@ -1,5 +1,5 @@
-//! Records what was acknowledged to clients, and when. This determines what must still exist after a power cut at any
-//! time.
+//! Records what was acknowledged to clients, and when. This determines what must still exist after a power
+//! cut at any time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};

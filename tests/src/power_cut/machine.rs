@@ -44,12 +44,12 @@ impl Machine {
 
     /// The parent of the data directory.
     pub fn root(&self) -> Result<&Path> {
-        self.data.parent().context("the data folder is the root")
+        self.data.parent().context("the data directory is the root")
     }
 
     /// Reads the data directory. Paths in the image begin with the name of that directory.
     pub fn image(&self) -> Result<Image> {
-        image::read(self.root()?, Path::new(self.data.file_name().context("the data folder has no name")?))
+        image::read(self.root()?, Path::new(self.data.file_name().context("the data directory has no name")?))
     }
 
     /// Replaces the data directory with an image, and removes the log.

@@ -1,12 +1,14 @@
-//! Simulated power cuts. They show that members and stores keep all acknowledged data when a whole data centre loses
-//! power.
+//! Simulated power cuts. They show that members and stores keep all acknowledged data when a whole data
+//! centre loses power.
 //!
 //! No real power is cut:
 //!
-//! 1. The unmodified programs run once under `strace` (`record`), which records their file operations (`trace`).
-//! 2. A model of the disk (`models::disk`) reads this record and shows what a power cut at any time would leave.
-//! 3. The tests make many cuts of one recording (`run`). They restore the disks of all processes as of the same time,
-//!    so that no other replica hides a loss.
+//! 1. The unmodified programs run once under `strace` (`record`), which records their file operations
+//!    (`trace`).
+//! 2. A model of the disk (`models::disk`) reads this record and shows what a power cut at any time would
+//!    leave.
+//! 3. The tests make many cuts of one recording (`run`). They restore the disks of all processes as of the
+//!    same time, so that no other replica hides a loss.
 //! 4. The programs start on these disks, and all data is read back (`check`).
 //!
 //! `make power-cuts` runs it by hand, see [`PowerCutArguments`].
@@ -46,8 +48,8 @@ const MEMORY: &str = "/dev/shm";
 /// Free space that the directory in memory must have, in bytes.
 const MEMORY_FREE_MIN: u64 = 4 << 30;
 
-/// Records the operations and simulates the planned power cuts. `plans` receives an operation and the paths that it
-/// synced.
+/// Records the operations and simulates the planned power cuts. `plans` receives an operation and the paths
+/// that it synced.
 ///
 /// # Errors
 ///
@@ -56,7 +58,7 @@ pub fn cut_power(
     operations: &[CutOperation],
     plans: impl Fn(CutOperation, BTreeSet<String>) -> Vec<CutPlan> + Sync,
 ) -> Result<Vec<CutReport>> {
-    let folder = folder()?;
+    let directory = directory()?;
     // The last operations take longest, so they start first.
     let waiting = Mutex::new(operations.iter().rev().copied());
     let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
@@ -65,7 +67,7 @@ pub fn cut_power(
         while let Some(operation) = next() {
             // Each thread has its own runtime, so that restoring disks blocks only its own clients.
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let done = runtime.block_on(one(operation, &plans, &folder));
+            let done = runtime.block_on(one(operation, &plans, &directory));
             reports.extend(done.with_context(|| operation.name())?);
         }
         Ok(reports)
@@ -78,14 +80,14 @@ pub fn cut_power(
         threads.into_iter().map(join).collect::<Result<Vec<_>>>()
     });
     let mut reports: Vec<CutReport> = reports
-        .with_context(|| format!("files and logs: {}", folder.display()))?
+        .with_context(|| format!("files and logs: {}", directory.display()))?
         .into_iter()
         .flatten()
         .collect();
     reports.sort_by_key(|report| report.operation);
     // The directory is not needed for failures that `--ignore` caused on purpose.
     if reports.iter().all(|report| report.failures.is_empty() || report.ignored.is_some()) {
-        std::fs::remove_dir_all(&folder)?;
+        std::fs::remove_dir_all(&directory)?;
     }
     Ok(reports)
 }
@@ -93,22 +95,22 @@ pub fn cut_power(
 async fn one(
     operation: CutOperation,
     plans: &(impl Fn(CutOperation, BTreeSet<String>) -> Vec<CutPlan> + Sync),
-    folder: &Path,
+    directory: &Path,
 ) -> Result<Vec<CutReport>> {
-    let folder = folder.join(operation.name());
-    let recording = Box::pin(operation.record(&folder)).await?;
+    let directory = directory.join(operation.name());
+    let recording = Box::pin(operation.record(&directory)).await?;
     let mut reports = Vec::new();
     for plan in plans(operation, recording.synced()) {
-        reports.push(Box::pin(run::run(operation, &recording, &plan, &folder)).await?);
+        reports.push(Box::pin(run::run(operation, &recording, &plan, &directory)).await?);
     }
     Ok(reports)
 }
 
 /// Creates a directory, in memory if there is enough space.
-fn folder() -> Result<PathBuf> {
+fn directory() -> Result<PathBuf> {
     let memory = Path::new(MEMORY);
     let free = rustix::fs::statvfs(memory).map_or(0, |found| found.f_bavail * found.f_frsize);
     let parent = if free >= MEMORY_FREE_MIN { memory.to_path_buf() } else { std::env::temp_dir() };
-    let folder = tempfile::Builder::new().prefix("power-cuts-").tempdir_in(parent)?.keep();
-    folder.canonicalize().context("the new folder")
+    let directory = tempfile::Builder::new().prefix("power-cuts-").tempdir_in(parent)?.keep();
+    directory.canonicalize().context("the new directory")
 }

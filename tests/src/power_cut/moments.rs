@@ -16,8 +16,8 @@ pub struct SyncPoint {
     pub ended: Micros,
     /// When the next sync of the same process began.
     pub next: Micros,
-    /// Whether names or lengths have changed since the previous sync, for example because a log was truncated or a file
-    /// replaced. Few syncs of a load are of this kind, but most bugs are near them.
+    /// Whether names or lengths have changed since the previous sync, for example because a log was truncated
+    /// or a file replaced. Few syncs of a load are of this kind, but most bugs are near them.
     pub is_rare: bool,
 }
 
@@ -44,13 +44,14 @@ pub fn sync_points(events: &[TimedEvent]) -> Vec<SyncPoint> {
             DiskEvent::File(_, FileChange::SetLength(_))
             | DiskEvent::Names(..)
             | DiskEvent::NewFile(_)
-            | DiskEvent::NewFolder(_) => is_rare = true,
+            | DiskEvent::NewDirectory(_) => is_rare = true,
         }
     }
     points
 }
 
-/// Chooses the times of the cuts, in order. Half of them are spread over all sync points, half over the rare ones.
+/// Chooses the times of the cuts, in order. Half of them are spread over all sync points, half over the rare
+/// ones.
 pub fn choose(points: &[SyncPoint], cuts: usize, random: &mut StdRng) -> Vec<Micros> {
     let rare: Vec<SyncPoint> = points.iter().copied().filter(|point| point.is_rare).collect();
     let of_rare = if rare.is_empty() { 0 } else { cuts / 2 };

@@ -43,15 +43,15 @@ impl Recording {
 }
 
 impl ClusterRecorder {
-    /// Prepares a cluster without starting any process. Its files stay in `folder`.
+    /// Prepares a cluster without starting any process. Its files stay in `directory`.
     pub fn prepare(
-        folder: &Path,
+        directory: &Path,
         members: usize,
         stores: usize,
         store_toml: &str,
     ) -> Result<ClusterRecorder> {
         let mut setup = Setup::new(members, stores);
-        setup.folder = Some(folder.to_path_buf());
+        setup.directory = Some(directory.to_path_buf());
         setup.keep = true;
         setup.store_toml.push_str(store_toml);
         let cluster = Cluster::prepare(setup)?;

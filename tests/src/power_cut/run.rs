@@ -31,8 +31,8 @@ pub struct CutPlan {
     pub cuts: usize,
     /// How file names become durable.
     pub names: NameSyncs,
-    /// The model ignores syncs of these paths, to show that the checks find a missing sync. `*` matches any text. The
-    /// paths are named as in [`Recording::synced`].
+    /// The model ignores syncs of these paths, to show that the checks find a missing sync. `*` matches any
+    /// text. The paths are named as in [`Recording::synced`].
     pub ignored: Option<String>,
     /// Failures after which the remaining cuts of an operation are skipped.
     pub failures_max: usize,
@@ -69,7 +69,7 @@ pub struct Failure {
     pub cut: usize,
     pub reason: String,
     /// Directory with the disks as the cut left them.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 /// The details of a failed cut, stored so that it can be repeated.
@@ -89,17 +89,17 @@ pub struct Kept {
 /// Name of the file with a [`Kept`] cut.
 const KEPT: &str = "cut.json";
 
-/// Simulates the planned power cuts. `folder` is the directory of the recording.
+/// Simulates the planned power cuts. `directory` is the directory of the recording.
 ///
 /// # Errors
 ///
-/// If the recording contradicts itself or a directory cannot be written. Lost data is not an error but a failure in the
-/// report.
+/// If the recording contradicts itself or a directory cannot be written. Lost data is not an error but a
+/// failure in the report.
 pub async fn run(
     operation: CutOperation,
     recording: &Recording,
     plan: &CutPlan,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<CutReport> {
     let begun = Instant::now();
     let mut random = StdRng::seed_from_u64(plan.seed ^ operation as u64);
@@ -122,7 +122,7 @@ pub async fn run(
         report.cuts += 1;
         let Err(error) = start_and_check(&machines, &images, &expected).await else { continue };
         let reason = format!("{error:#}");
-        let kept = folder.join(match &plan.ignored {
+        let kept = directory.join(match &plan.ignored {
             Some(path) => format!("cut-{cut}-without-{}", path.replace('/', "_")),
             None => format!("cut-{cut}"),
         });
@@ -138,7 +138,7 @@ pub async fn run(
             expected,
         };
         keep(&kept, &details, &images)?;
-        report.failures.push(Failure { cut, reason, folder: kept });
+        report.failures.push(Failure { cut, reason, directory: kept });
         if report.failures.len() >= plan.failures_max {
             break;
         }
@@ -155,29 +155,29 @@ async fn start_and_check(machines: &[Machine], images: &[Image], expected: &Expe
 }
 
 /// Stores the disks as they were before the processes started, and the logs of the processes.
-fn keep(folder: &Path, details: &Kept, images: &[Image]) -> Result<()> {
+fn keep(directory: &Path, details: &Kept, images: &[Image]) -> Result<()> {
     for (machine, image) in details.machines.iter().zip(images) {
-        let kept = folder.join(&machine.name);
+        let kept = directory.join(&machine.name);
         image::write(&kept, image)?;
         if machine.start.log.exists() {
             std::fs::copy(&machine.start.log, kept.join("log"))?;
         }
     }
-    std::fs::write(folder.join(KEPT), serde_json::to_string_pretty(details)?)?;
+    std::fs::write(directory.join(KEPT), serde_json::to_string_pretty(details)?)?;
     Ok(())
 }
 
 /// Repeats the check of a stored cut: starts the processes on its disks and reads all data.
-pub async fn repeat(folder: &Path) -> Result<()> {
-    let text =
-        std::fs::read(folder.join(KEPT)).with_context(|| format!("{} holds no cut", folder.display()))?;
+pub async fn repeat(directory: &Path) -> Result<()> {
+    let text = std::fs::read(directory.join(KEPT))
+        .with_context(|| format!("{} holds no cut", directory.display()))?;
     let kept: Kept = serde_json::from_slice(&text)?;
     let mut images = Vec::new();
     for machine in &kept.machines {
         let name = Path::new(machine.data.file_name().context("no name")?);
-        images.push(image::read(&folder.join(&machine.name), name)?);
+        images.push(image::read(&directory.join(&machine.name), name)?);
     }
-    ensure!(!images.is_empty(), "{} holds no disk", folder.display());
+    ensure!(!images.is_empty(), "{} holds no disk", directory.display());
     start_and_check(&kept.machines, &images, &kept.expected).await
 }
 

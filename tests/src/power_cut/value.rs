@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 
-/// Returns the value for write number `write` to a key. After a readable head, it has pseudorandom bytes that depend on
-/// all arguments. So neither zeros nor parts of other values look valid.
+/// Returns the value for write number `write` to a key. After a readable head, it has pseudorandom bytes that
+/// depend on all arguments. So neither zeros nor parts of other values look valid.
 #[must_use]
 pub fn value(key: &str, write: u64, size: usize) -> Vec<u8> {
     let mut bytes = format!("{key} {write} ").into_bytes();

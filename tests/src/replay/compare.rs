@@ -14,14 +14,14 @@ pub fn differences(recorded: &Outcome, ours: &Outcome) -> Vec<String> {
     } else if !text::agree(&recorded.details, &ours.details) {
         found.push(format!("details: recorded {:?}, ours {:?}", recorded.details, ours.details));
     }
-    if recorded.answers.len() != ours.answers.len() {
-        let (there, here) = (recorded.answers.len(), ours.answers.len());
+    if recorded.responses.len() != ours.responses.len() {
+        let (there, here) = (recorded.responses.len(), ours.responses.len());
         found.push(format!(
-            "number of answers: recorded {there}, ours {here}: {}",
-            Value::from(ours.answers.clone())
+            "number of responses: recorded {there}, ours {here}: {}",
+            Value::from(ours.responses.clone())
         ));
     }
-    for (at, (there, here)) in recorded.answers.iter().zip(&ours.answers).enumerate() {
+    for (at, (there, here)) in recorded.responses.iter().zip(&ours.responses).enumerate() {
         value(&format!("answer {at}"), Some(there), Some(here), &mut found);
     }
     found
@@ -60,8 +60,8 @@ mod tests {
     use crate::replay::record::Outcome;
     use serde_json::{Value, json};
 
-    fn ok(answers: Vec<Value>) -> Outcome {
-        Outcome { code: "OK".into(), details: String::new(), answers }
+    fn ok(responses: Vec<Value>) -> Outcome {
+        Outcome { code: "OK".into(), details: String::new(), responses }
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub struct Wire {
 pub struct Rpc {
     path: http::uri::PathAndQuery,
     pub request: MessageDescriptor,
-    pub answer: MessageDescriptor,
+    pub response: MessageDescriptor,
     pub client_streams: bool,
     pub server_streams: bool,
 }
@@ -58,7 +58,7 @@ impl Wire {
         Ok(Rpc {
             path: format!("/{name}").parse()?,
             request: method.input(),
-            answer: method.output(),
+            response: method.output(),
             client_streams: method.is_client_streaming(),
             server_streams: method.is_server_streaming(),
         })
@@ -78,8 +78,8 @@ pub fn from_json(kind: &MessageDescriptor, json: &Value) -> Result<DynamicMessag
         .with_context(|| format!("{} from {json}", kind.full_name()))
 }
 
-/// Converts a message to protobuf JSON. Field names are those of the .proto files, 64-bit numbers are strings, and
-/// default values are omitted.
+/// Converts a message to protobuf JSON. Field names are those of the .proto files, 64-bit numbers are
+/// strings, and default values are omitted.
 pub fn to_json(message: &DynamicMessage) -> Result<Value> {
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
@@ -117,23 +117,25 @@ impl Connection {
         let mut client = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
         let call = async {
             client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-            let codec = DynamicCodec { answer: rpc.answer.clone() };
+            let codec = DynamicCodec { response: rpc.response.clone() };
             client.unary(Request::new(request), rpc.path.clone(), codec).await
         };
-        let answer = tokio::time::timeout(TIMEOUT, call).await;
-        answer.map_err(|_| Status::deadline_exceeded("no answer in time"))?.map(tonic::Response::into_inner)
+        let response = tokio::time::timeout(TIMEOUT, call).await;
+        response
+            .map_err(|_| Status::deadline_exceeded("no response in time"))?
+            .map(tonic::Response::into_inner)
     }
 
-    /// Sends a unary request in JSON and returns the response in JSON. An error status becomes an error that names the
-    /// RPC.
+    /// Sends a unary request in JSON and returns the response in JSON. An error status becomes an error that
+    /// names the RPC.
     pub async fn ask_json(&self, name: &str, request: &Value) -> Result<Value> {
         let rpc = self.wire.rpc(name)?;
-        let answer = self.ask(&rpc, from_json(&rpc.request, request)?).await;
-        to_json(&answer.map_err(|status| anyhow!("{name}: {:?} {}", status.code(), status.message()))?)
+        let response = self.ask(&rpc, from_json(&rpc.request, request)?).await;
+        to_json(&response.map_err(|status| anyhow!("{name}: {:?} {}", status.code(), status.message()))?)
     }
 
-    /// Opens a stream in one or both directions. It does not wait for the server, because stores send before they
-    /// receive anything.
+    /// Opens a stream in one or both directions. It does not wait for the server, because stores send before
+    /// they receive anything.
     #[must_use]
     pub fn stream(&self, rpc: &Rpc) -> DynamicStream {
         let (requests, outgoing) = mpsc::channel(STREAM_BUFFER);
@@ -164,16 +166,16 @@ async fn listen(
     if let Err(error) = client.ready().await {
         return Status::unavailable(error.to_string());
     }
-    let codec = DynamicCodec { answer: rpc.answer.clone() };
+    let codec = DynamicCodec { response: rpc.response.clone() };
     let opened = client.streaming(Request::new(ReceiverStream::new(outgoing)), rpc.path.clone(), codec).await;
-    let mut answers = match opened {
+    let mut responses = match opened {
         Ok(response) => response.into_inner(),
         Err(status) => return status,
     };
-    while let Some(answer) = answers.next().await {
-        match answer {
+    while let Some(reply) = responses.next().await {
+        match reply {
             Ok(message) => {
-                if incoming.send(StreamEvent::Answer(message)).await.is_err() {
+                if incoming.send(StreamEvent::Response(message)).await.is_err() {
                     return Status::cancelled("the listener is gone");
                 }
             }
@@ -187,7 +189,7 @@ async fn listen(
 #[derive(Debug)]
 pub enum StreamEvent {
     /// A message of the server.
-    Answer(DynamicMessage),
+    Response(DynamicMessage),
     /// The stream has ended. No event follows.
     End(Status),
 }
@@ -259,7 +261,7 @@ pub fn code_name(code: Code) -> &'static str {
 
 #[derive(Debug, Clone)]
 struct DynamicCodec {
-    answer: MessageDescriptor,
+    response: MessageDescriptor,
 }
 
 impl Codec for DynamicCodec {
@@ -273,7 +275,7 @@ impl Codec for DynamicCodec {
     }
 
     fn decoder(&mut self) -> DynamicDecoder {
-        DynamicDecoder { answer: self.answer.clone() }
+        DynamicDecoder { response: self.response.clone() }
     }
 }
 
@@ -294,7 +296,7 @@ impl Encoder for DynamicEncoder {
 
 #[derive(Debug)]
 struct DynamicDecoder {
-    answer: MessageDescriptor,
+    response: MessageDescriptor,
 }
 
 impl Decoder for DynamicDecoder {
@@ -303,7 +305,7 @@ impl Decoder for DynamicDecoder {
 
     fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<DynamicMessage>, Status> {
         let bytes = from.copy_to_bytes(from.remaining());
-        let message = DynamicMessage::decode(self.answer.clone(), bytes);
+        let message = DynamicMessage::decode(self.response.clone(), bytes);
         message.map(Some).map_err(|error| Status::internal(error.to_string()))
     }
 }

@@ -1,5 +1,5 @@
-//! Puts the recorded cluster (`state.json`) into a server as its stores would, with a bootstrap, store registrations
-//! and heartbeats.
+//! Puts the recorded cluster (`state.json`) into a server as its stores would, with a bootstrap, store
+//! registrations and heartbeats.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -52,8 +52,8 @@ impl Feed {
         Ok(())
     }
 
-    /// Registers all stores, sends all store heartbeats and all Region heartbeats, and waits until the server shows the
-    /// whole cluster.
+    /// Registers all stores, sends all store heartbeats and all Region heartbeats, and waits until the server
+    /// shows the whole cluster.
     pub async fn all(&mut self) -> Result<()> {
         for store in &self.state.stores {
             self.ask("pdpb.PD/PutStore", json!({"store": without_stats(store)})).await?;
@@ -74,8 +74,9 @@ impl Feed {
         Ok(())
     }
 
-    /// A replay calls this before each row. A store counts as disconnected after 20 s without a heartbeat, and a busy
-    /// machine can need longer for a replay. Counting rows instead of seconds makes all runs alike.
+    /// A replay calls this before each row. A store counts as disconnected after 20 s without a heartbeat,
+    /// and a busy machine can need longer for a replay. Counting rows instead of seconds makes all runs
+    /// alike.
     pub async fn keep_stores_connected(&self, row_index: usize) -> Result<()> {
         if row_index.is_multiple_of(ROWS_PER_HEARTBEAT) { self.stores().await } else { Ok(()) }
     }
@@ -140,16 +141,17 @@ impl Feed {
         Ok(missing)
     }
 
-    /// Sends a request with the cluster ID and shifted IDs. An error in the response header is an error here, too.
+    /// Sends a request with the cluster ID and shifted IDs. An error in the response header is an error here,
+    /// too.
     async fn ask(&self, name: &str, mut request: Value) -> Result<Value> {
         request["header"] = json!({"cluster_id": self.cluster_id.to_string()});
         let rpc = self.connection.wire().rpc(name)?;
         let mut message: DynamicMessage = from_json(&rpc.request, &request)?;
         self.raise.message(&mut message);
-        let answer = self.connection.ask(&rpc, message).await;
-        let answer = to_json(&answer.map_err(|status| anyhow::anyhow!("{name}: {status:?}"))?)?;
-        ensure!(answer["header"].get("error").is_none(), "{name} with {request}: {answer}");
-        Ok(answer)
+        let response = self.connection.ask(&rpc, message).await;
+        let response = to_json(&response.map_err(|status| anyhow::anyhow!("{name}: {status:?}"))?)?;
+        ensure!(response["header"].get("error").is_none(), "{name} with {request}: {response}");
+        Ok(response)
     }
 }
 

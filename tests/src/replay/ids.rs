@@ -1,7 +1,7 @@
 //! Finds the IDs of stores, Regions and peers in recorded messages by type and field, and shifts them.
 //!
-//! A replay with all IDs shifted by a constant reveals responses that are right only by chance, because an ID equals
-//! another ID, a count or a default.
+//! A replay with all IDs shifted by a constant reveals responses that are right only by chance, because an ID
+//! equals another ID, a count or a default.
 
 use prost_reflect::{DynamicMessage, ReflectMessage, Value};
 
@@ -90,8 +90,8 @@ fn replace_value(is_id: bool, value: &mut Value, other: &mut dyn FnMut(u64) -> u
     }
 }
 
-/// Whether a field has the ID of a store, Region or peer of the recorded cluster. IDs that PD allocates are masked
-/// instead.
+/// Whether a field has the ID of a store, Region or peer of the recorded cluster. IDs that PD allocates are
+/// masked instead.
 fn is_id(message: &str, field: &str) -> bool {
     match field {
         "store_id" | "region_id" | "regions_id" | "failed_regions_id" => true,

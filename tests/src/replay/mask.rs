@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value};
 
-use super::answer::times_masked;
 use super::record::{Outcome, RECORDED_CLIENT_URL, RECORDED_CLUSTER_ID, RECORDED_PEER_URL};
+use super::response::times_masked;
 
 /// Placeholders of values that must exist but may be anything.
 const ANY_TIME: &str = "<time>";
@@ -35,21 +35,21 @@ impl Mask {
         Mask::new(RECORDED_CLUSTER_ID, RECORDED_CLIENT_URL, RECORDED_PEER_URL)
     }
 
-    /// Masks times, revisions, the server's own addresses and IDs that PD allocated. Removes keepalives, which have
-    /// only a header, and sorts lists without an order.
+    /// Masks times, revisions, the server's own addresses and IDs that PD allocated. Removes keepalives,
+    /// which have only a header, and sorts lists without an order.
     #[must_use]
     pub fn outcome(&self, rpc: &str, outcome: &Outcome) -> Outcome {
         let keepalives = rpc == "pdpb.PD/RegionHeartbeat";
-        let answers = outcome.answers.iter().filter(|answer| !(keepalives && is_bare_header(answer)));
-        let masked = answers.map(|answer| {
-            let mut answer = answer.clone();
-            self.value(rpc, &mut answer);
-            answer
+        let responses = outcome.responses.iter().filter(|response| !(keepalives && is_bare_header(response)));
+        let masked = responses.map(|response| {
+            let mut response = response.clone();
+            self.value(rpc, &mut response);
+            response
         });
         Outcome {
             code: outcome.code.clone(),
             details: self.text(&outcome.details),
-            answers: masked.collect(),
+            responses: masked.collect(),
         }
     }
 
@@ -113,13 +113,13 @@ impl Mask {
 }
 
 /// Whether a heartbeat response is only a keepalive.
-fn is_bare_header(answer: &Value) -> bool {
-    let has_error = answer.get("header").is_some_and(|header| header.get("error").is_some());
-    answer.as_object().is_some_and(|fields| fields.keys().all(|name| name == "header")) && !has_error
+fn is_bare_header(response: &Value) -> bool {
+    let has_error = response.get("header").is_some_and(|header| header.get("error").is_some());
+    response.as_object().is_some_and(|fields| fields.keys().all(|name| name == "header")) && !has_error
 }
 
-/// Whether tikv/pd keeps this list in a Go map, which has no order. Regions, peers, keys and the IDs of a split do have
-/// an order.
+/// Whether tikv/pd keeps this list in a Go map, which has no order. Regions, peers, keys and the IDs of a
+/// split do have an order.
 fn has_accidental_order(list: &str) -> bool {
     ["stores", "labels"].contains(&list)
 }
@@ -144,23 +144,23 @@ mod tests {
     use crate::replay::record::Outcome;
     use serde_json::{Value, json};
 
-    fn masked(rpc: &str, answer: Value) -> Vec<Value> {
-        let outcome = Outcome { code: "OK".into(), details: String::new(), answers: vec![answer] };
-        Mask::new(70, "http://a:1", "http://a:2").outcome(rpc, &outcome).answers
+    fn masked(rpc: &str, response: Value) -> Vec<Value> {
+        let outcome = Outcome { code: "OK".into(), details: String::new(), responses: vec![response] };
+        Mask::new(70, "http://a:1", "http://a:2").outcome(rpc, &outcome).responses
     }
 
     #[test]
     fn foreign_values_stay() {
-        let answer =
+        let response =
             json!({"header": {"cluster_id": "72"}, "members": [{"client_urls": ["http://b:1"]}], "id": "9"});
-        assert_eq!(masked("pdpb.PD/GetMembers", answer.clone()), vec![answer]);
+        assert_eq!(masked("pdpb.PD/GetMembers", response.clone()), vec![response]);
     }
 
     #[test]
     fn own_values_go() {
-        let answer = json!({"header": {"cluster_id": "70"}, "leader": {"client_urls": ["http://a:1"], "member_id": "5"}});
+        let response = json!({"header": {"cluster_id": "70"}, "leader": {"client_urls": ["http://a:1"], "member_id": "5"}});
         let expected = json!({"header": {"cluster_id": "<cluster>"}, "leader": {"client_urls": ["<client url>"], "member_id": "<drawn>"}});
-        assert_eq!(masked("pdpb.PD/GetMembers", answer), vec![expected]);
+        assert_eq!(masked("pdpb.PD/GetMembers", response), vec![expected]);
     }
 
     #[test]
@@ -176,8 +176,8 @@ mod tests {
 
     #[test]
     fn lists_without_order_are_sorted_by_number() {
-        let answer = json!({"stores": [{"id": "10"}, {"id": "9"}], "regions": [{"id": "10"}, {"id": "9"}]});
+        let response = json!({"stores": [{"id": "10"}, {"id": "9"}], "regions": [{"id": "10"}, {"id": "9"}]});
         let expected = json!({"stores": [{"id": "9"}, {"id": "10"}], "regions": [{"id": "10"}, {"id": "9"}]});
-        assert_eq!(masked("pdpb.PD/GetAllStores", answer), vec![expected]);
+        assert_eq!(masked("pdpb.PD/GetAllStores", response), vec![expected]);
     }
 }

@@ -1,18 +1,19 @@
-//! Lists which lists in a response have no order in tikv/pd, depending on the request. All other lists are compared in
-//! order, so that a reversed ranking is found.
+//! Lists which lists in a response have no order in tikv/pd, depending on the request. All other lists are
+//! compared in order, so that a reversed ranking is found.
 
-/// The lists of one response that come from Go maps, as field names joined with dots. The empty string is the response
-/// itself.
+/// The lists of one response that come from Go maps, as field names joined with dots. The empty string is the
+/// response itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unordered(&'static [&'static str]);
 
 const ALL_ORDERED: Unordered = Unordered(&[]);
 const ITSELF: Unordered = Unordered(&[""]);
 const STORES: Unordered = Unordered(&["stores"]);
-/// `store label` puts labels into a map before it sends them, so their order in the recorded cluster is random.
+/// `store label` puts labels into a map before it sends them, so their order in the recorded cluster is
+/// random.
 const STORES_LABELLED_BY_TOOL: Unordered = Unordered(&["stores", "stores.store.labels"]);
-/// Lists of Regions have no order even for a single store. tikv/pd joins three trees (leaders, followers and learners),
-/// while this project sorts by key.
+/// Lists of Regions have no order even for a single store. tikv/pd joins three trees (leaders, followers and
+/// learners), while this project sorts by key.
 const REGIONS: Unordered = Unordered(&["regions"]);
 
 /// Beginnings of paths. The first match counts.
@@ -64,21 +65,22 @@ fn first(table: &[(&str, Unordered)], asked: &str) -> Unordered {
 #[cfg(test)]
 mod tests {
     use super::Unordered;
-    use crate::replay::answer::{RecordedAnswer, ServerNames, differences};
+    use crate::replay::response::{RecordedResponse, ServerNames, differences};
     use crate::replay::served;
 
     fn differs(lists: Unordered, recorded: &str, other: &str) -> bool {
         let names = ServerNames::default();
-        let masked = |text: &str| RecordedAnswer::read(text).masked(&names, lists);
+        let masked = |text: &str| RecordedResponse::read(text).masked(&names, lists);
         !differences(&masked(recorded), &masked(other)).is_empty()
     }
 
-    /// Returns the response with the list of this name reversed. An empty name means that the response itself is the list.
+    /// Returns the response with the list of this name reversed. An empty name means that the response itself
+    /// is the list.
     fn turned(body: &str, list: &str) -> String {
-        let mut answer = RecordedAnswer::read(body);
-        let items = if list.is_empty() { Some(&mut answer.value) } else { answer.value.get_mut(list) };
+        let mut response = RecordedResponse::read(body);
+        let items = if list.is_empty() { Some(&mut response.value) } else { response.value.get_mut(list) };
         items.and_then(serde_json::Value::as_array_mut).expect("a list").reverse();
-        let text = answer.text();
+        let text = response.text();
         assert_ne!(text, body, "the same when turned round");
         text
     }
@@ -88,13 +90,22 @@ mod tests {
         let rows = served::http().unwrap();
         let ranked = ["regions/key?", "regions/readflow", "regions/size?limit=2", "regions/cpu"];
         for path in ranked {
-            let row = rows.iter().find(|row| row.ask.contains(path) && row.answer.body.contains("},{\"id\""));
+            let row =
+                rows.iter().find(|row| row.ask.contains(path) && row.response.body.contains("},{\"id\""));
             let row = row.unwrap_or_else(|| panic!("no row of {path}"));
             let lists = Unordered::http(row.parts().1);
-            assert!(differs(lists, &row.answer.body, &turned(&row.answer.body, "regions")), "{}", row.ask);
+            assert!(
+                differs(lists, &row.response.body, &turned(&row.response.body, "regions")),
+                "{}",
+                row.ask
+            );
         }
         let bars = rows.iter().find(|row| row.ask.contains("hist-size?bound=20")).expect("bars");
-        assert!(differs(Unordered::http(bars.parts().1), &bars.answer.body, &turned(&bars.answer.body, "")));
+        assert!(differs(
+            Unordered::http(bars.parts().1),
+            &bars.response.body,
+            &turned(&bars.response.body, "")
+        ));
         for line in
             ["region topread 2", "region topkeys 2", "region topcpu 2", "region store 1 --type leader"]
         {

@@ -52,10 +52,12 @@ pub struct Outcome {
     #[serde(default)]
     pub details: String,
     /// The responses as protobuf JSON.
-    pub answers: Vec<Value>,
+    #[serde(rename = "answers")]
+    pub responses: Vec<Value>,
 }
 
-/// A row of `grpc-differences.jsonl`: this project's response that differs from tikv/pd on purpose, with the reason.
+/// A row of `grpc-differences.jsonl`: this project's response that differs from tikv/pd on purpose, with the
+/// reason.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Difference {
     /// Number of the row in `grpc.jsonl`.
@@ -74,13 +76,13 @@ pub struct HttpRow {
     /// Method, path and body, separated by spaces. The body may be missing.
     pub ask: String,
     #[serde(flatten)]
-    pub answer: HttpAnswer,
+    pub response: HttpResponse,
     /// False if the response differs from run to run in more than times and IDs.
     pub stable: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct HttpAnswer {
+pub struct HttpResponse {
     pub status: u16,
     /// The content type. Empty if there is none.
     #[serde(rename = "type", default)]
@@ -104,7 +106,7 @@ pub struct HttpDifference {
     pub n: u32,
     /// This project's response.
     #[serde(flatten)]
-    pub answer: HttpAnswer,
+    pub response: HttpResponse,
     pub why: String,
 }
 
@@ -226,8 +228,8 @@ pub fn first_store_address() -> Result<String> {
     ports::store_address(20_161)
 }
 
-/// Reads a recording, and moves its stores to addresses that this process owns. Requests and expected responses change
-/// alike, so they still match.
+/// Reads a recording, and moves its stores to addresses that this process owns. Requests and expected
+/// responses change alike, so they still match.
 fn read(name: &str) -> Result<String> {
     const HOST: &str = "127.0.0.1:";
     let recorded = std::fs::read_to_string(data(name)).with_context(|| name.to_string())?;

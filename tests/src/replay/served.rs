@@ -1,5 +1,5 @@
-//! Selects the recorded rows that are replayed: those whose calls this project supports. The other rows are listed with
-//! a reason. They are sent as well, and must get the response of an unknown route.
+//! Selects the recorded rows that are replayed: those whose calls this project supports. The other rows are
+//! listed with a reason. They are sent as well, and must get the response of an unknown route.
 
 use anyhow::{Result, ensure};
 use serde::Deserialize;
@@ -72,8 +72,8 @@ const GRPC: [&str; 55] = [
     "tsopb.TSO/FindGroupByKeyspaceID",
 ];
 
-/// Beginnings of command lines that `pd-ctl` does not support yet, with the reason. Commands for operators and
-/// schedulers that do not exist yet are sent, and listed as differences.
+/// Beginnings of command lines that `pd-ctl` does not support yet, with the reason. Commands for operators
+/// and schedulers that do not exist yet are sent, and listed as differences.
 const PDCTL_LATER: [(&str, &str); 1] = [("keyspace-group", "one group of timestamps only")];
 
 /// Rows of `pdctl.jsonl` that must fail. For most of them, the tool of tikv/pd has exit code 0.
@@ -134,8 +134,8 @@ impl Row {
     }
 }
 
-/// Whether this is the response for an unknown route. It has a text of tikv/pd, or below `/pd/api/v2` an error of this
-/// project.
+/// Whether this is the response for an unknown route. It has a text of tikv/pd, or below `/pd/api/v2` an
+/// error of this project.
 #[must_use]
 pub fn leads_nowhere(status: u16, body: &[u8]) -> bool {
     let ours = || serde_json::from_slice::<Value>(body).ok();

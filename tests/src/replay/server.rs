@@ -1,4 +1,4 @@
-//! The member `pd1` that answers the replayed requests. It is a real process, as the recorded one was.
+//! The member `pd1` that responds to the replayed requests. It is a real process, as the recorded one was.
 
 use std::path::Path;
 use std::time::Duration;
@@ -28,21 +28,21 @@ pub struct Server {
     peer_port: u16,
     passed: bool,
     // The last field, so that the process is killed before its directory is removed.
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Server {
     /// Starts `pd1` with this configuration and waits until it is the leader.
     pub async fn start(toml: &str) -> Result<Server> {
-        let mut folder = tempfile::Builder::new().prefix("replay-").tempdir()?;
-        folder.disable_cleanup(true);
+        let mut directory = tempfile::Builder::new().prefix("replay-").tempdir()?;
+        directory.disable_cleanup(true);
         let (client_port, peer_port) = (ports::free()?, ports::free()?);
         let text = |path: &Path| path.to_string_lossy().into_owned();
         let arguments = vec![
             "--name".into(),
             "pd1".into(),
             "--data-dir".into(),
-            text(&folder.path().join("pd1")),
+            text(&directory.path().join("pd1")),
             "--client-urls".into(),
             url(client_port),
             "--peer-urls".into(),
@@ -50,16 +50,16 @@ impl Server {
             "--initial-cluster".into(),
             format!("pd1={}", url(peer_port)),
             "--config".into(),
-            text(&config(folder.path())),
+            text(&config(directory.path())),
         ];
         let start = Start {
             program: binaries::pd_server()?,
             arguments,
-            log: folder.path().join("pd1.log"),
-            folder: folder.path().to_path_buf(),
+            log: directory.path().join("pd1.log"),
+            directory: directory.path().to_path_buf(),
         };
         let mut server =
-            Server { process: Process::new("pd1", start), client_port, peer_port, passed: false, folder };
+            Server { process: Process::new("pd1", start), client_port, peer_port, passed: false, directory };
         server.run(toml).await?;
         Ok(server)
     }
@@ -80,7 +80,8 @@ impl Server {
         Ok(feed)
     }
 
-    /// Stops `pd1` in an orderly way and starts it again with another configuration, on the same data and ports.
+    /// Stops `pd1` in an orderly way and starts it again with another configuration, on the same data and
+    /// ports.
     pub async fn restart(&mut self, toml: &str) -> Result<()> {
         let ended = self.process.stop(STOP_WITHIN)?;
         ensure!(ended.success(), "pd1 ended with {ended} after SIGTERM:\n{}", self.process.log_tail());
@@ -136,16 +137,17 @@ impl Server {
         self.process.log_tail()
     }
 
-    /// A test calls this at its end. Fails if the server panicked and keeps its log. Otherwise the files are removed.
+    /// A test calls this at its end. Fails if the server panicked and keeps its log. Otherwise the files are
+    /// removed.
     pub fn passed(mut self) -> Result<()> {
         self.process.ensure_no_panic()?;
         self.passed = true;
-        self.folder.disable_cleanup(false);
+        self.directory.disable_cleanup(false);
         Ok(())
     }
 
     async fn run(&mut self, toml: &str) -> Result<()> {
-        std::fs::write(config(self.folder.path()), toml)?;
+        std::fs::write(config(self.directory.path()), toml)?;
         self.process.start()?;
         let wire = Wire::compiled()?;
         let led = eventually("pd1 leading", TIMEOUT, async || {
@@ -164,13 +166,13 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if !self.passed {
-            eprintln!("files and logs: {}", self.folder.path().display());
+            eprintln!("files and logs: {}", self.directory.path().display());
         }
     }
 }
 
-fn config(folder: &Path) -> std::path::PathBuf {
-    folder.join("pd1.toml")
+fn config(directory: &Path) -> std::path::PathBuf {
+    directory.join("pd1.toml")
 }
 
 fn url(port: u16) -> String {

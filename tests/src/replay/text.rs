@@ -1,5 +1,5 @@
-//! Compares error messages that contain a protobuf message in Go's text format (`id:50 address:"..." `). That format is
-//! a detail of Go, so only the text around it must be equal.
+//! Compares error messages that contain a protobuf message in Go's text format (`id:50 address:"..." `). That
+//! format is a detail of Go, so only the text around it must be equal.
 
 /// A part of an error message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,8 +70,8 @@ fn pieces(text: &str) -> Vec<Piece> {
     pieces
 }
 
-/// Parses a sequence of `name:value ` fields at the start of `text`. Returns the IDs among them and the length of the
-/// sequence.
+/// Parses a sequence of `name:value ` fields at the start of `text`. Returns the IDs among them and the
+/// length of the sequence.
 fn printed_message(text: &str) -> Option<(Vec<String>, usize)> {
     let mut ids = Vec::new();
     let mut length = 0;
@@ -84,8 +84,8 @@ fn printed_message(text: &str) -> Option<(Vec<String>, usize)> {
     (length > 0).then_some((ids, length))
 }
 
-/// Parses one `name:value ` at the start of `text`. Returns the name, the value, and the length with the space after
-/// it.
+/// Parses one `name:value ` at the start of `text`. Returns the name, the value, and the length with the
+/// space after it.
 fn printed_field(text: &str) -> Option<(&str, &str, usize)> {
     let colon = text.find(':')?;
     let name = &text[..colon];

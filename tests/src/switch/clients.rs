@@ -1,5 +1,5 @@
-//! Clients that use every member directly, whichever program it runs, and note each broken promise. A client that followed the leader
-//! would not notice a second one.
+//! Clients that use every member directly, whichever program it runs, and note each broken promise. A client
+//! that followed the leader would not notice a second one.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -102,8 +102,8 @@ impl Clients {
         !seen.faults.is_empty() || !seen.key_faults.is_empty()
     }
 
-    /// Stops the clients and fails if a promise was broken. The keys are compared with those at `url`, if there is one. `lost_keys`
-    /// means that an operator has accepted the loss of keys.
+    /// Stops the clients and fails if a promise was broken. The keys are compared with those at `url`, if
+    /// there is one. `lost_keys` means that an operator has accepted the loss of keys.
     pub async fn judge(mut self, url: Option<&str>, lost_keys: bool) -> Result<String> {
         self.tasks.shutdown().await;
         let seen = std::mem::take(&mut *self.seen.lock());
@@ -217,8 +217,8 @@ impl Target {
     }
 }
 
-/// Wins the election again and again, and holds it for a while. As in etcd's clients, the revision that created the key identifies a
-/// term of office.
+/// Wins the election again and again, and holds it for a while. As in etcd's clients, the revision that
+/// created the key identifies a term of office.
 async fn campaign(targets: Vec<Target>, lease: i64) {
     let seen = &targets[0].seen;
     let txn = async |created: i64, then: Request| {

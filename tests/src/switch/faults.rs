@@ -1,5 +1,5 @@
-//! An operator who does not follow the manual, one mistake at a time. Each test takes the program of tikv/pd, or uses the one of
-//! [`crate::tikv_pd`].
+//! An operator who does not follow the manual, one mistake at a time. Each test takes the program of tikv/pd,
+//! or uses the one of [`crate::tikv_pd`].
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -49,7 +49,7 @@ async fn serves(url: &str) -> Result<()> {
 
 pub async fn a_replaced_member_cannot_revive_the_old_etcd(program: Option<PathBuf>) -> Result<()> {
     let mut sites = switched(program, 1).await?;
-    let (data, copy) = (sites.cluster.members()[1].data().to_owned(), sites.cluster.folder().join("copy"));
+    let (data, copy) = (sites.cluster.members()[1].data().to_owned(), sites.cluster.directory().join("copy"));
     sites.stop_old(1).await?;
     copy_directory(&data, &copy)?;
     sites.start_ours(1)?;
@@ -117,7 +117,7 @@ pub async fn members_that_are_killed_together_lose_no_write_and_no_lease(
     let urls = sites.cluster.endpoints().join(",");
     eventually("the check", TIMEOUT, async || ctl(&urls, &["hand-back", "--in-place", "--check"], 0, ""))
         .await?;
-    let mut command = super::command(sites.cluster.folder(), &["adopt", "--abandon", &ours])?;
+    let mut command = super::command(sites.cluster.directory(), &["adopt", "--abandon", &ours])?;
     run_until(&mut command, false, |command| Ok(command.log_text()?.contains("Now restart all members")))
         .await?;
     command.kill()?;
@@ -195,7 +195,7 @@ pub async fn one_command_abandons_a_switch_at_any_step(program: Option<PathBuf>)
     if sites.is_real() {
         write_after_fence(&old, "/too-large-for-us", Some(&"x".repeat(1_400_000))).await?;
     }
-    let mut command = super::command(sites.cluster.folder(), &["adopt", "--abandon", &old])?;
+    let mut command = super::command(sites.cluster.directory(), &["adopt", "--abandon", &old])?;
     command.start()?;
     finished(&mut command)?;
     write_after_fence(&old, "/too-large-for-us", None).await?;
@@ -433,7 +433,7 @@ pub async fn a_sealed_learner_brings_back_the_cluster_of_a_lost_voter(
     ensure!(ctl(&learner, &["status"], 2, "adopt --abandon").is_err(), "the advice leads in a circle");
 
     let mut restored = Cluster::prepare(Setup::of_a_test(1, 0))?;
-    let [file, empty] = [&restored.folder().join("pd.snap"), restored.members()[0].data()]
+    let [file, empty] = [&restored.directory().join("pd.snap"), restored.members()[0].data()]
         .map(|path| path.display().to_string());
     sites.kill_old(&[2]).await?;
     ctl(&learner, &["snapshot", "save", &file], 0, "")?;
@@ -491,7 +491,7 @@ pub async fn an_adopted_etcd_accepts_no_more_writes(program: Option<PathBuf>) ->
         Ok(())
     })
     .await?;
-    let mut command = super::command(ours.folder(), &["adopt", "--abandon", &url])?;
+    let mut command = super::command(ours.directory(), &["adopt", "--abandon", &url])?;
     command.start()?;
     finished(&mut command)?;
     super::write(&old_url, "/owner", None).await?;
@@ -508,7 +508,7 @@ pub async fn an_adopted_cluster_goes_back_to_an_empty_tikv_pd_at_the_old_address
     ours.start_members()?;
     ours.wait_for_pd_leader().await?;
     old.lose_old_group().await?;
-    let mut command = hand_back(ours.folder(), &ours.endpoints()[0], &old.url(0))?;
+    let mut command = hand_back(ours.directory(), &ours.endpoints()[0], &old.url(0))?;
     run_until(&mut command, false, |command| Ok(command.log_text()?.contains("restart its members"))).await?;
     // The leader sees a fence that is not the one from which it has taken the cluster.
     let mut numbers = TimestampClients::start_for_tikv_pd(&ours.endpoints()).await?;
@@ -623,7 +623,7 @@ pub async fn a_repeated_hand_back_repeats_no_id(program: Option<PathBuf>) -> Res
 
 /// Returns what the command has printed.
 async fn hand_back_to_empty(ours: &Cluster, new: &mut Sites) -> Result<String> {
-    let mut command = hand_back(ours.folder(), &ours.endpoints()[0], &new.url(0))?;
+    let mut command = hand_back(ours.directory(), &ours.endpoints()[0], &new.url(0))?;
     run_until(&mut command, false, |command| Ok(command.log_text()?.contains("restart its members"))).await?;
     new.stop_old(0).await?;
     new.start_old(0)?;
@@ -678,7 +678,8 @@ async fn get(url: &str, key: &'static str) -> Result<KeyValue> {
     found.into_inner().kvs.pop().with_context(|| format!("{key} is missing"))
 }
 
-/// Defines a test for each mistake. `$program` is the `Option` of the program of tikv/pd, and the attributes apply to each test.
+/// Defines a test for each mistake. `$program` is the `Option` of the program of tikv/pd, and the attributes
+/// apply to each test.
 #[macro_export]
 macro_rules! tests_of_mistakes {
     ($program:expr $(, #[$attribute:meta])?) => {

@@ -1,5 +1,5 @@
-//! Tests of the switch from tikv/pd and of the way back. CI runs them with the tikv/pd of [`crate::tikv_pd`], and
-//! `make test-real` with the real program.
+//! Tests of the switch from tikv/pd and of the way back. CI runs them with the tikv/pd of [`crate::tikv_pd`],
+//! and `make test-real` with the real program.
 
 mod clients;
 pub mod faults;
@@ -34,7 +34,8 @@ const TAKEOVER: [&str; 5] = [
 ];
 const JOIN: [&str; 2] = ["member starts", "accepted this member"];
 
-/// Switches a cluster under load in place and hands it back, twice. The second time, the programs are killed at each step.
+/// Switches a cluster under load in place and hands it back, twice. The second time, the programs are killed
+/// at each step.
 pub async fn there_and_back_in_place(program: Option<PathBuf>) -> Result<()> {
     let mut sites = Sites::start(3, 3, program).await?;
     let urls = sites.cluster.endpoints();
@@ -107,7 +108,7 @@ async fn abort(sites: &mut Sites) -> Result<()> {
     allow(&old).await?;
     sites.replace(2, &[]).await?;
     write_after_fence(&old, "/meanwhile", Some("1")).await?;
-    let mut command = hand_back(sites.cluster.folder(), &ours, &old)?;
+    let mut command = hand_back(sites.cluster.directory(), &ours, &old)?;
     command.start()?;
     finished(&mut command)?;
     ensure!(read(&old, "/meanwhile").await?.is_some(), "a write to the old etcd is lost");
@@ -172,16 +173,16 @@ async fn switch(sites: &mut Sites, round: usize) -> Result<()> {
 }
 
 async fn go_back(sites: &mut Sites, kills: bool) -> Result<()> {
-    let (urls, folder) = (sites.cluster.endpoints().join(","), sites.cluster.folder().to_owned());
+    let (urls, directory) = (sites.cluster.endpoints().join(","), sites.cluster.directory().to_owned());
     eventually("the check", TIMEOUT, async || {
         ctl(&urls, &["hand-back", "--in-place", "--check"], 0, "can be handed back")
     })
     .await?;
-    let (old_data, moved) = (sites.cluster.members()[2].data().join("member/snap"), folder.join("moved"));
+    let (old_data, moved) = (sites.cluster.members()[2].data().join("member/snap"), directory.join("moved"));
     std::fs::rename(&old_data, &moved)?;
     ctl(&urls, &["hand-back", "--in-place"], 1, "pd-3 does not respond, or has lost its old data")?;
     std::fs::rename(&moved, &old_data)?;
-    let mut command = hand_back(&folder, &urls, "--in-place")?;
+    let mut command = hand_back(&directory, &urls, "--in-place")?;
     let has_asked = |command: &mut Process| Ok(command.log_text()?.contains("Now restart all members"));
     run_until(&mut command, kills, has_asked).await?;
     for index in 0..3 {
@@ -191,7 +192,7 @@ async fn go_back(sites: &mut Sites, kills: bool) -> Result<()> {
         .await?;
     }
     // While our group responds, a file that cannot be replaced must not stand in for its records.
-    let older = folder.join("older").display().to_string();
+    let older = directory.join("older").display().to_string();
     std::fs::write(&older, "")?;
     std::fs::create_dir_all(format!("{older}.part"))?;
     ctl(&urls, &["hand-back", "--in-place", "--file", &older], 1, "older.part")?;
@@ -204,7 +205,7 @@ async fn go_back(sites: &mut Sites, kills: bool) -> Result<()> {
         run_until(&mut command, true, |command| Ok(!command.is_running())).await?;
     }
     finished(&mut command)?;
-    ensure!(!folder.join("hand-back.snapshot").exists(), "the file is left");
+    ensure!(!directory.join("hand-back.snapshot").exists(), "the file is left");
     ctl(&urls, &["hand-back", "--in-place"], 0, "handed back earlier")
 }
 
@@ -233,14 +234,14 @@ pub async fn back_to_the_fenced_group(program: Option<PathBuf>) -> Result<()> {
         http::expect("POST", &format!("{url}/pd/api/v2/hand-back"), &body.to_string(), 400, &named).await?;
     }
     // An ordinary backup does not show that our group has stopped.
-    let backup = ours.folder().join("backup").display().to_string();
+    let backup = ours.directory().join("backup").display().to_string();
     ctl(&url, &["snapshot", "save", &backup], 0, "")?;
     ctl(&old_url, &["hand-back", &old_url, "--file", &backup], 1, "is not from a hand-back")?;
     // These clients know only our address.
     let mut numbers = TimestampClients::start_for_tikv_pd(&ours.endpoints()).await?;
     numbers.further(50).await?;
 
-    let mut command = hand_back(ours.folder(), &url, &old_url)?;
+    let mut command = hand_back(ours.directory(), &url, &old_url)?;
     command.start()?;
     finished(&mut command)?;
     numbers.further(50).await?;
@@ -283,7 +284,7 @@ pub async fn to_a_new_group(program: PathBuf) -> Result<()> {
         Writers::start(&ours.endpoints(), LOAD).await?,
         TimestampClients::start_for_tikv_pd(&ours.endpoints()).await?,
     );
-    let mut command = hand_back(ours.folder(), &url, &new.url(0))?;
+    let mut command = hand_back(ours.directory(), &url, &new.url(0))?;
     run_until(&mut command, false, |command| Ok(command.log_text()?.contains("Now restart its members")))
         .await?;
     numbers.further(50).await?;
@@ -300,7 +301,8 @@ pub async fn to_a_new_group(program: PathBuf) -> Result<()> {
     new.cluster.passed().and(ours.passed())
 }
 
-/// The server of an earlier release replaces the first members. Then each is upgraded, the switch is finished, and the cluster goes back.
+/// The server of an earlier release replaces the first members. Then each is upgraded, the switch is
+/// finished, and the cluster goes back.
 pub async fn after_an_upgrade(program: PathBuf, released: &Path, replaced: usize) -> Result<()> {
     let mut sites = Sites::start(3, 0, Some(program)).await?;
     sites.bootstrap().await?;
@@ -400,22 +402,23 @@ async fn check_changes(url: &str, round: usize, is_real: bool) -> Result<()> {
     Ok(())
 }
 
-fn hand_back(folder: &Path, ours: &str, target: &str) -> Result<Process> {
-    command(folder, &["-u", ours, "hand-back", target])
+fn hand_back(directory: &Path, ours: &str, target: &str) -> Result<Process> {
+    command(directory, &["-u", ours, "hand-back", target])
 }
 
-/// A `pd-ctl` that keeps its file in `folder`.
-fn command(folder: &Path, arguments: &[&str]) -> Result<Process> {
+/// A `pd-ctl` that keeps its file in `directory`.
+fn command(directory: &Path, arguments: &[&str]) -> Result<Process> {
     let arguments = arguments.iter().copied().map(str::to_owned).collect();
-    let log = folder.join("hand-back.log");
+    let log = directory.join("hand-back.log");
     std::fs::write(&log, "")?;
     Ok(Process::new(
         "hand-back",
-        Start { program: binaries::pd_ctl()?, arguments, log, folder: folder.to_owned() },
+        Start { program: binaries::pd_ctl()?, arguments, log, directory: directory.to_owned() },
     ))
 }
 
-/// Starts a command and waits until it has come far enough. With `kills`, it is killed and started again, each time a bit later.
+/// Starts a command and waits until it has come far enough. With `kills`, it is killed and started again,
+/// each time a bit later.
 async fn run_until(
     command: &mut Process,
     kills: bool,

@@ -1,4 +1,5 @@
-//! The machines of a PD group, each of which runs either tikv/pd or our server with the same flags and directory.
+//! The machines of a PD group, each of which runs either tikv/pd or our server with the same flags and
+//! directory.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -24,7 +25,8 @@ fn listed(cluster: &Cluster) -> Vec<(&str, String, String)> {
 }
 
 impl Sites {
-    /// Starts tikv/pd on all of them, and the stores. Without a program, that is the one of [`crate::tikv_pd`].
+    /// Starts tikv/pd on all of them, and the stores. Without a program, that is the one of
+    /// [`crate::tikv_pd`].
     pub async fn start(members: usize, stores: usize, program: Option<PathBuf>) -> Result<Sites> {
         let cluster = Cluster::prepare(Setup::of_a_test(members, stores))?;
         let old = program.map_or_else(
@@ -134,7 +136,8 @@ impl Sites {
         self.process(index).stop(TIMEOUT).map(drop)
     }
 
-    /// Replaces a member as tiup does. The new process is killed and started again as soon as it logs each of the `steps`.
+    /// Replaces a member as tiup does. The new process is killed and started again as soon as it logs each of
+    /// the `steps`.
     pub async fn replace(&mut self, index: usize, steps: &[&str]) -> Result<()> {
         self.stop_old(index).await?;
         let earlier = self.process(index).log_text().unwrap_or_default().len();

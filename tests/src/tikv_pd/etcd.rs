@@ -1,5 +1,5 @@
-//! The part of etcd's API that a takeover uses: ranges, transactions that compare revisions, leases that never expire, and
-//! the alarm that rejects all writes.
+//! The part of etcd's API that a takeover uses: ranges, transactions that compare revisions, leases that
+//! never expire, and the alarm that rejects all writes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;

@@ -29,7 +29,7 @@ async fn settings(State(shared): State<Shared>) -> String {
     json!({"security": {"encryption": {"data-encryption-method": method}}}).to_string()
 }
 
-/// The only member stays leader. It still answers as if it resigned.
+/// The only member stays leader. It still responds as if it resigned.
 async fn resign() -> &'static str {
     "\"The resign command is submitted.\"\n"
 }

@@ -1,11 +1,12 @@
 //! A small tikv/pd, for tests that take its cluster over. It is not the original program. Its first records
 //! are those of the recorded tikv/pd, and it follows tikv/pd in what matters for a takeover:
 //!
-//! - It reserves IDs by transactions that compare the record of the leader with its own. Like version 8.5, it does not do so
-//!   for timestamps.
+//! - It reserves IDs by transactions that compare the record of the leader with its own. Like version 8.5, it
+//!   does not do so for timestamps.
 //! - When its lease was revoked, it leads until the lease would have ended.
 //! - It does nothing when it is asked to resign.
-//! - Without a majority of its members, its etcd serves only serializable reads. Otherwise all members act as one.
+//! - Without a majority of its members, its etcd serves only serializable reads. Otherwise all members act as
+//!   one.
 //!
 //! It gives each Region three replicas, and never balances.
 
@@ -81,7 +82,8 @@ struct PdState {
     advertised_url: Option<String>,
     /// Reads of its etcd that will fail after the leader has stopped.
     failing_reads: usize,
-    /// A transaction that a client of its etcd commits between two pages of a read, once the leader has stopped.
+    /// A transaction that a client of its etcd commits between two pages of a read, once the leader has
+    /// stopped.
     puts_between_pages: Vec<PutRequest>,
 }
 
@@ -191,8 +193,8 @@ impl TikvPd {
         self.shared.state().etcd.put(key.to_owned().into(), value.to_owned().into(), lease);
     }
 
-    /// Writes `value` to all `keys` in one transaction, right after the first page that is read once the leader has
-    /// stopped.
+    /// Writes `value` to all `keys` in one transaction, right after the first page that is read once the
+    /// leader has stopped.
     pub fn put_between_pages(&self, keys: &[&str], value: &str) {
         let put = |key: &&str| PutRequest {
             key: (*key).to_owned().into(),
@@ -294,12 +296,12 @@ const LEADER_LEASE: i64 = 77;
 /// The records of a new tikv/pd, as far as they were recorded.
 fn first_records(cluster_id: u64, own: &pdpb::Member) -> Result<Etcd> {
     let rows = record::http_rows()?;
-    let answer = |path: &str| {
+    let response = |path: &str| {
         let row =
-            rows.iter().find(|row| row.ask == format!("GET /pd/api/v1/{path}") && row.answer.status == 200);
-        row.map(|row| row.answer.body.clone()).with_context(|| format!("no recorded answer to {path}"))
+            rows.iter().find(|row| row.ask == format!("GET /pd/api/v1/{path}") && row.response.status == 200);
+        row.map(|row| row.response.body.clone()).with_context(|| format!("no recorded response to {path}"))
     };
-    let mut config: serde_json::Value = serde_json::from_str(&answer("config/default")?)?;
+    let mut config: serde_json::Value = serde_json::from_str(&response("config/default")?)?;
     config["cluster-version"] = "8.5.0".into();
     let mut etcd = Etcd::default();
     let below = |path: &str| Bytes::from(format!("/pd/{cluster_id}/{path}"));
@@ -307,8 +309,12 @@ fn first_records(cluster_id: u64, own: &pdpb::Member) -> Result<Etcd> {
     etcd.put(below("leader"), own.encode_to_vec().into(), LEADER_LEASE);
     etcd.put(below(&format!("member/{}/binary_version", own.member_id)), "v8.5.0".into(), 0);
     etcd.put(below("config"), config.to_string().into(), 0);
-    etcd.put(below("rules/7064-64656661756c74"), answer("config/rule/pd/default")?.into(), 0);
-    etcd.put(below("region_label/keyspaces/0"), answer("config/region-label/rule/keyspaces%2F0")?.into(), 0);
+    etcd.put(below("rules/7064-64656661756c74"), response("config/rule/pd/default")?.into(), 0);
+    etcd.put(
+        below("region_label/keyspaces/0"),
+        response("config/region-label/rule/keyspaces%2F0")?.into(),
+        0,
+    );
     Ok(etcd)
 }
 
@@ -380,7 +386,8 @@ impl Shared {
         Some(state.ids.0)
     }
 
-    /// Gives out `count` timestamps and returns the last one. `None` if this member does not lead, or no longer.
+    /// Gives out `count` timestamps and returns the last one. `None` if this member does not lead, or no
+    /// longer.
     fn timestamps(&self, count: u64) -> Option<pdpb::Timestamp> {
         let mut state = self.state();
         if !state.leads {

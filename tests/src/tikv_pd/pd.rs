@@ -13,7 +13,7 @@ use super::Shared;
 
 /// Replicas of each Region.
 const REPLICAS: usize = 3;
-/// Answers of a stream that wait for the client.
+/// Responses of a stream that wait for the client.
 const WAITING_MAX: usize = 64;
 
 type GrpcResult<T> = Result<Response<T>, Status>;
@@ -111,22 +111,22 @@ impl Pd for Shared {
         request: Request<Streaming<pdpb::TsoRequest>>,
     ) -> GrpcResult<BoxStream<pdpb::TsoResponse>> {
         let (shared, mut requests) = (self.clone(), request.into_inner());
-        let (send, answers) = mpsc::channel(WAITING_MAX);
+        let (send, responses) = mpsc::channel(WAITING_MAX);
         tokio::spawn(async move {
             while let Ok(Some(request)) = requests.message().await {
                 let timestamp = shared.timestamps(request.count.into());
-                let answer = timestamp.ok_or_else(not_leader).map(|timestamp| pdpb::TsoResponse {
+                let response = timestamp.ok_or_else(not_leader).map(|timestamp| pdpb::TsoResponse {
                     header: shared.header(),
                     count: request.count,
                     timestamp: Some(timestamp),
                 });
-                let is_over = answer.is_err();
-                if send.send(answer).await.is_err() || is_over {
+                let is_over = response.is_err();
+                if send.send(response).await.is_err() || is_over {
                     return;
                 }
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(responses))))
     }
 
     async fn alloc_id(&self, request: Request<pdpb::AllocIdRequest>) -> GrpcResult<pdpb::AllocIdResponse> {
@@ -217,7 +217,7 @@ impl Pd for Shared {
     ) -> GrpcResult<BoxStream<pdpb::RegionHeartbeatResponse>> {
         self.lead()?;
         let (shared, mut heartbeats) = (self.clone(), request.into_inner());
-        let (send, answers) = mpsc::channel(WAITING_MAX);
+        let (send, responses) = mpsc::channel(WAITING_MAX);
         tokio::spawn(async move {
             while let Ok(Some(heartbeat)) = heartbeats.message().await {
                 if shared.lead().is_err() {
@@ -233,7 +233,7 @@ impl Pd for Shared {
                 }
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(responses))))
     }
 
     async fn get_region(

@@ -63,11 +63,11 @@ impl Compose {
         let listens = flags.listens(name)?;
         let lost = service.published.iter().find(|port| !listens.contains(port));
         ensure!(lost.is_none(), "port {lost:?} is published, and nobody listens on it");
-        let folder = flags.need("data-dir")?;
+        let directory = flags.need("data-dir")?;
         let below = |place: &str| {
-            folder.strip_prefix(place).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            directory.strip_prefix(place).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
-        ensure!(service.volumes.iter().any(|(_, place)| below(place)), "{folder} lies on no volume");
+        ensure!(service.volumes.iter().any(|(_, place)| below(place)), "{directory} lies on no volume");
         ensure!(service.image.contains(':'), "{} is whatever was built last", service.image);
         if service.program == "/pd-server" {
             ensure!(flags.need("name")? == name, "--name is not the service's");

@@ -1,4 +1,5 @@
-//! Checks the command lines of the images, and their `pd-recover`. The tests in `real/kubernetes/` build them.
+//! Checks the command lines of the images, and their `pd-recover`. The tests in `real/kubernetes/` build
+//! them.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -14,7 +15,8 @@ use super::{binary, check_line, deploy, run};
 struct BuildStage(String);
 
 impl BuildStage {
-    /// Returns the final stages, which are the images for users, by name. The default image has an empty name.
+    /// Returns the final stages, which are the images for users, by name. The default image has an empty
+    /// name.
     fn images() -> Result<BTreeMap<String, BuildStage>> {
         let text = std::fs::read_to_string(deploy("container/Containerfile"))?.replace("\\\n", " ");
         let mut stages = BTreeMap::new();

@@ -13,7 +13,8 @@ pub struct Address {
     pub port: u16,
 }
 
-/// Flags with listen addresses, each with the flag for the advertised address. `None` if the address is not advertised.
+/// Flags with listen addresses, each with the flag for the advertised address. `None` if the address is not
+/// advertised.
 const LISTENS: [(&str, Option<&str>); 4] = [
     ("client-urls", Some("advertise-client-urls")),
     ("peer-urls", Some("advertise-peer-urls")),
@@ -46,7 +47,8 @@ impl ProcessFlags {
         self.get(name).into_iter().flat_map(|value| value.split(',')).map(Address::read).collect()
     }
 
-    /// Returns the ports that the process listens on. Checks that it advertises the host `own` with the same ports.
+    /// Returns the ports that the process listens on. Checks that it advertises the host `own` with the same
+    /// ports.
     pub fn listens(&self, own: &str) -> Result<Vec<u16>> {
         let mut ports = Vec::new();
         for (listen, advertise) in LISTENS {

@@ -1,4 +1,5 @@
-//! Checks that the Kubernetes manifests fit together. Every name, port and directory in the command lines must exist.
+//! Checks that the Kubernetes manifests fit together. Every name, port and directory in the command lines
+//! must exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,7 +94,7 @@ impl Manifests {
             let declared: BTreeSet<u16> = ports.values().copied().collect();
             ensure!(listens == declared, "it listens on {listens:?} and declares {declared:?}");
             check_probes(container, &ports, flags.asked_port()?)?;
-            check_folder(spec, container, flags.need("data-dir")?)?;
+            check_directory(spec, container, flags.need("data-dir")?)?;
         }
         self.check_stop(labels, pod)
     }
@@ -137,8 +138,8 @@ impl Manifests {
         Ok(())
     }
 
-    /// Checks that a pod has enough time to stop. If a service distributes clients over the pods, a pause lets it
-    /// remove the pod first.
+    /// Checks that a pod has enough time to stop. If a service distributes clients over the pods, a pause
+    /// lets it remove the pod first.
     fn check_stop(&self, labels: &Value, pod: &Value) -> Result<()> {
         let picked = self
             .of_kind("Service")
@@ -167,22 +168,22 @@ fn check_probes(container: &Value, ports: &BTreeMap<String, u16>, asked: u16) ->
     for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
         let get = &container[probe]["httpGet"];
         let port = get["port"].as_str().with_context(|| format!("{probe} asks no port by its name"))?;
-        ensure!(ports.get(port) == Some(&asked), "{probe}: {port} is not the port that answers HTTP");
+        ensure!(ports.get(port) == Some(&asked), "{probe}: {port} is not the port that serves HTTP");
         ensure!(get["path"].as_str().is_some_and(|path| path.starts_with('/')), "{probe} has no path");
     }
     Ok(())
 }
 
 /// Checks that the data directory is on a volume of the set.
-fn check_folder(spec: &Value, container: &Value, folder: &str) -> Result<()> {
+fn check_directory(spec: &Value, container: &Value, directory: &str) -> Result<()> {
     let claims = spec["volumeClaimTemplates"].as_sequence().context("volumeClaimTemplates")?;
     let mounts = container["volumeMounts"].as_sequence().context("volumeMounts")?;
     let holds = mounts.iter().any(|mount| {
-        let below = mount["mountPath"].as_str().and_then(|path| folder.strip_prefix(path));
+        let below = mount["mountPath"].as_str().and_then(|path| directory.strip_prefix(path));
         below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
             && claims.iter().any(|claim| claim["metadata"]["name"] == mount["name"])
     });
-    ensure!(holds, "{folder} lies on no volume");
+    ensure!(holds, "{directory} lies on no volume");
     Ok(())
 }
 

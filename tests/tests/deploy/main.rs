@@ -1,5 +1,5 @@
-//! Checks the files in `deploy/` with the programs that read them: this project's configuration loaders and flag
-//! parsers, systemd and Prometheus. Real processes answer the probes and health checks.
+//! Checks the files in `deploy/` with the programs that read them: this project's configuration loaders and
+//! flag parsers, systemd and Prometheus. Real processes respond to the probes and health checks.
 
 mod compose;
 mod container;
@@ -48,7 +48,7 @@ fn a_mistake_in_a_line_is_seen() {
 
 #[test]
 fn unit_files_start_what_there_is() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let mut units = Vec::new();
     for (unit, file) in [("pd-server.service", "pd-1.toml"), ("store.service", "store.toml")] {
         let text = std::fs::read_to_string(deploy("systemd").join(unit))?;
@@ -64,7 +64,7 @@ fn unit_files_start_what_there_is() -> Result<()> {
             }
         });
         check_line(program, &arguments.collect::<Vec<_>>())?;
-        let own = folder.path().join(unit);
+        let own = directory.path().join(unit);
         std::fs::write(&own, text.replace(program, &binary(program)?.display().to_string()))?;
         units.push(own);
     }
@@ -84,8 +84,8 @@ fn kubernetes_manifests_hang_together() -> Result<()> {
     pods.iter().try_for_each(|pod| check_line(&pod.program, &pod.words).map(|_| ()))
 }
 
-/// Checks that Kubernetes knows every field of the manifests, at this place and with this type. No field may be lost
-/// when a manifest is converted to the types of Kubernetes and back.
+/// Checks that Kubernetes knows every field of the manifests, at this place and with this type. No field may
+/// be lost when a manifest is converted to the types of Kubernetes and back.
 #[test]
 fn kubernetes_knows_each_field() -> Result<()> {
     for file in ["pd.yml", "store.yml"] {
@@ -106,7 +106,7 @@ fn kubernetes_knows_each_field() -> Result<()> {
 }
 
 #[tokio::test]
-async fn probes_and_the_health_check_are_answered() -> Result<()> {
+async fn probes_and_the_health_check_are_served() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 1)).await?;
     for (file, url) in
         [("pd.yml", cluster.member(0).client_url()), ("store.yml", cluster.store(0).status_url())]
@@ -135,8 +135,8 @@ async fn probes_and_the_health_check_are_answered() -> Result<()> {
     cluster.passed()
 }
 
-/// A member that waits for others must pass its liveness probe. If it were killed because others are missing, the group
-/// could never start.
+/// A member that waits for others must pass its liveness probe. If it were killed because others are missing,
+/// the group could never start.
 #[tokio::test]
 async fn a_member_that_waits_for_others_is_well() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
@@ -156,10 +156,10 @@ async fn a_member_that_waits_for_others_is_well() -> Result<()> {
     let tool = binary("/pd-ctl")?;
     let ask = |command: &str| run(&tool, &["-u".to_owned(), url.clone(), command.to_owned()], &[]);
     ask("ping")?;
-    // The error must say what the member waits for and what to do. It must not refer to another command that fails for
-    // the same reason.
+    // The error must say what the member waits for and what to do. It must not refer to another command that
+    // fails for the same reason.
     for command in ["health", "status", "member"] {
-        let refused = format!("{:#}", ask(command).err().with_context(|| format!("{command} is answered"))?);
+        let refused = format!("{:#}", ask(command).err().with_context(|| format!("{command} is served"))?);
         ensure!(
             refused.contains("server not started") && refused.contains("hint: start the members"),
             "{refused}"
@@ -183,16 +183,16 @@ fn prometheus_reads_its_files_and_alerts_fire_when_they_should() -> Result<()> {
     Ok(())
 }
 
-/// Debian's Prometheus has no discovery for Kubernetes, so the test replaces it with fixed targets. The labels and
-/// ports in the file must be those of the manifests.
+/// Debian's Prometheus has no discovery for Kubernetes, so the test replaces it with fixed targets. The
+/// labels and ports in the file must be those of the manifests.
 #[test]
 fn prometheus_in_kubernetes_finds_what_the_manifests_start() -> Result<()> {
     let written = std::fs::read_to_string(deploy("prometheus/scrape-kubernetes.yml"))?;
     let discovery = "kubernetes_sd_configs:\n      - role: pod\n";
     ensure!(written.matches(discovery).count() == 2, "each job discovers pods");
-    let folder = tempfile::tempdir()?;
-    std::fs::copy(deploy("prometheus/alerts.yml"), folder.path().join("alerts.yml"))?;
-    let file = folder.path().join("scrape.yml");
+    let directory = tempfile::tempdir()?;
+    std::fs::copy(deploy("prometheus/alerts.yml"), directory.path().join("alerts.yml"))?;
+    let file = directory.path().join("scrape.yml");
     std::fs::write(&file, written.replace(discovery, "static_configs:\n      - targets: [\"pod:1\"]\n"))?;
     tool("promtool", "prometheus", |tool| {
         tool.args(["check", "config"]).arg(&file);
@@ -243,7 +243,8 @@ fn the_board_draws_each_panel_from_something() -> Result<()> {
     Ok(())
 }
 
-/// Lets a program check a command line without starting. `program` is its path in the image or on its machine.
+/// Lets a program check a command line without starting. `program` is its path in the image or on its
+/// machine.
 fn check_line(program: &str, arguments: &[String]) -> Result<String> {
     let said = run(&binary(program)?, arguments, &["--config-check"])?;
     ensure!(!said.contains("warning: ignored"), "{arguments:?}: {said}");

@@ -1,6 +1,6 @@
-//! Tests of `make package`. The Debian package is installed into an empty root, and a cluster runs from there. The
-//! tarball has the same programs. Only the tests that run on request compile programs: the portable ones, and those of
-//! `cargo install`.
+//! Tests of `make package`. The Debian package is installed into an empty root, and a cluster runs from
+//! there. The tarball has the same programs. Only the tests that run on request compile programs: the
+//! portable ones, and those of `cargo install`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -21,7 +21,8 @@ async fn the_packages_install_and_run() -> Result<()> {
         }
     }
     let directory = tempfile::tempdir()?;
-    // Without their symbols the programs are a third smaller, and packing and installing them is as much faster.
+    // Without their symbols the programs are a third smaller, and packing and installing them is as much
+    // faster.
     let programs = directory.path();
     for (name, built) in
         PROGRAMS.iter().zip([binaries::pd_server()?, binaries::pd_ctl()?, binaries::store()?])
@@ -57,7 +58,7 @@ async fn the_portable_programs_run_in_a_root_without_openssl() -> Result<()> {
     ensure!(!linked.contains("libssl") && !linked.contains("libcrypto"), "{linked}");
     let libraries = linked.split_whitespace().filter(|word| word.starts_with('/'));
     run(Command::new("cp").args(["--parents", "-t"]).arg(&bare).args(libraries))?;
-    let shared = cluster.folder().to_owned();
+    let shared = cluster.directory().to_owned();
     for index in 0..3 {
         change_root(cluster.member(index).process_mut(), &bare, &shared);
     }
@@ -96,7 +97,7 @@ fn change_root(process: &mut Process, root: &Path, shared: &Path) {
 /// Prepares a cluster that runs the package's programs with the package's units and configuration.
 fn install_cluster(package: &Package) -> Result<(Cluster, Root)> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 3))?;
-    let root = Root::new(cluster.folder().join("root"))?;
+    let root = Root::new(cluster.directory().join("root"))?;
     root.dpkg(&["--install"], Some(&package.debian))?;
 
     let members = cluster.members().iter();
@@ -151,8 +152,8 @@ async fn becomes_healthy(cluster: &mut Cluster, root: &Root) -> Result<()> {
 }
 
 fn the_tarball_has_the_files_of_the_debian_package(package: &Package) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (debian, tarball) = (folder.path().join("debian"), folder.path().join("tarball"));
+    let directory = tempfile::tempdir()?;
+    let (debian, tarball) = (directory.path().join("debian"), directory.path().join("tarball"));
     std::fs::create_dir(&tarball)?;
     run(Command::new("dpkg-deb").arg("--extract").args([&package.debian, &debian]))?;
     let mut tar = Command::new("tar");
@@ -180,8 +181,8 @@ fn the_tarball_has_the_files_of_the_debian_package(package: &Package) -> Result<
 }
 
 fn installed_units_and_manual_pages_are_valid(package: &Package) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let root = Root::new(folder.path().join("root"))?;
+    let directory = tempfile::tempdir()?;
+    let root = Root::new(directory.path().join("root"))?;
     root.dpkg(&["--install"], Some(&package.debian))?;
 
     // The units refer to targets of systemd, which is not installed in the root.
@@ -194,7 +195,7 @@ fn installed_units_and_manual_pages_are_valid(package: &Package) -> Result<()> {
     }
     let verify = |root: &Root| {
         let mut analyze = Command::new("systemd-analyze");
-        analyze.arg("verify").arg(format!("--root={}", root.folder.display()));
+        analyze.arg("verify").arg(format!("--root={}", root.directory.display()));
         run(analyze.args(["pd-server.service", "store.service"]))
     };
     let said = verify(&root)?;
@@ -224,8 +225,8 @@ fn installed_units_and_manual_pages_are_valid(package: &Package) -> Result<()> {
 }
 
 fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(package: &Package) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let root = Root::new(folder.path().join("root"))?;
+    let directory = tempfile::tempdir()?;
+    let root = Root::new(directory.path().join("root"))?;
     root.dpkg(&["--install"], Some(&package.debian))?;
     ensure!(!root.path("/etc/systemd").exists(), "a service is enabled before anybody has configured it");
     let users = String::from_utf8(read(&root.path("/etc/passwd"))?)?;
@@ -235,7 +236,7 @@ fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(package: &Packa
     std::fs::write(&changed, &own)?;
 
     // The next version has another configuration for stores.
-    let next = folder.path().join("next");
+    let next = directory.path().join("next");
     run(Command::new("dpkg-deb").arg("--raw-extract").args([&package.debian, &next]))?;
     for (file, from, to) in [
         ("DEBIAN/control", "\nArchitecture:", "+next\nArchitecture:"),
@@ -245,7 +246,7 @@ fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(package: &Packa
         ensure!(text.contains(from), "{file}: {text}");
         std::fs::write(next.join(file), text.replacen(from, to, 1))?;
     }
-    let upgrade = folder.path().join("next.deb");
+    let upgrade = directory.path().join("next.deb");
     let mut build = Command::new("dpkg-deb");
     run(build.args(["--root-owner-group", "-Znone", "--build"]).args([&next, &upgrade]))?;
     root.dpkg(&["--install"], Some(&upgrade))?;
@@ -263,8 +264,8 @@ fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(package: &Packa
 }
 
 fn a_second_build_gives_the_same_bytes(programs: &Path, package: &Package) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let again = Package::build(programs, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let again = Package::build(programs, directory.path())?;
     ensure!(read(&again.debian)? == read(&package.debian)?, "the Debian packages differ");
     ensure!(read(&again.tarball)? == read(&package.tarball)?, "the tarballs differ");
     ensure!(read(&again.component)? == read(&package.component)?, "the components differ");
@@ -276,10 +277,10 @@ fn a_second_build_gives_the_same_bytes(programs: &Path, package: &Package) -> Re
 #[test]
 #[ignore = "compiles all dependencies anew"]
 fn cargo_installs_the_programs_from_a_clone() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clone = folder.path().join("clone");
+    let directory = tempfile::tempdir()?;
+    let clone = directory.path().join("clone");
     run(Command::new("git").args(["clone", "--quiet"]).arg(checkout()).arg(&clone))?;
-    let installed = folder.path().join("installed");
+    let installed = directory.path().join("installed");
     let mut cargo = Command::new("cargo");
     cargo.args(["install", "--locked", "--debug", "--git", &format!("file://{}", clone.display())]);
     // All three programs use this directory, and it is kept for the next run.
@@ -300,17 +301,17 @@ struct Package {
 }
 
 impl Package {
-    fn build(programs: &Path, folder: &Path) -> Result<Package> {
-        Package::make(Command::new("make").env("BIN_DIR", programs), folder)
+    fn build(programs: &Path, directory: &Path) -> Result<Package> {
+        Package::make(Command::new("make").env("BIN_DIR", programs), directory)
     }
 
     fn depends(&self) -> Result<String> {
         run(Command::new("dpkg-deb").arg("--field").arg(&self.debian).arg("Depends"))
     }
 
-    fn make(make: &mut Command, folder: &Path) -> Result<Package> {
+    fn make(make: &mut Command, directory: &Path) -> Result<Package> {
         make.args(["--silent", "--no-print-directory", "package"]).current_dir(checkout());
-        make.env("PACKAGE_DIR", folder).env("COMPRESSION", "none").env("GZIP_LEVEL", "1");
+        make.env("PACKAGE_DIR", directory).env("COMPRESSION", "none").env("GZIP_LEVEL", "1");
         let made = run(make.env_remove("MAKEFLAGS"))?;
         let path = |part: &str| {
             let line = made.lines().find(|line| line.contains(part));
@@ -326,21 +327,22 @@ impl Package {
 
 /// A directory that dpkg uses as the root of a machine.
 struct Root {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Root {
-    fn new(folder: PathBuf) -> Result<Root> {
-        std::fs::create_dir_all(folder.join("var/lib/dpkg"))?;
-        Ok(Root { folder })
+    fn new(directory: PathBuf) -> Result<Root> {
+        std::fs::create_dir_all(directory.join("var/lib/dpkg"))?;
+        Ok(Root { directory })
     }
 
     /// Converts an absolute path on the installed machine to the path on this one.
     fn path(&self, absolute: &str) -> PathBuf {
-        self.folder.join(absolute.trim_start_matches('/'))
+        self.directory.join(absolute.trim_start_matches('/'))
     }
 
-    /// Runs dpkg. The maintainer scripts run with `DPKG_ROOT` instead of a chroot, because the root has no shell.
+    /// Runs dpkg. The maintainer scripts run with `DPKG_ROOT` instead of a chroot, because the root has no
+    /// shell.
     fn dpkg(&self, action: &[&str], package: Option<&Path>) -> Result<String> {
         let mut dpkg = if rustix::process::getuid().is_root() {
             Command::new("dpkg")
@@ -349,17 +351,17 @@ impl Root {
             unshare.args(["--map-root-user", "dpkg"]);
             unshare
         };
-        dpkg.arg(format!("--root={}", self.folder.display()));
-        // `Depends` is ignored, because the packages of the test machine are used. `--path-include` is needed if its
-        // dpkg is configured to skip documentation.
+        dpkg.arg(format!("--root={}", self.directory.display()));
+        // `Depends` is ignored, because the packages of the test machine are used. `--path-include` is needed
+        // if its dpkg is configured to skip documentation.
         dpkg.args(["--force-script-chrootless", "--force-depends", "--log=/dev/null", "--path-include=/*"]);
         // Nothing here has to survive a power cut.
         dpkg.arg("--force-unsafe-io");
         run(dpkg.args(action).args(package))
     }
 
-    /// Makes a process run with the command line of the installed unit, and with the installed configuration after
-    /// these changes.
+    /// Makes a process run with the command line of the installed unit, and with the installed configuration
+    /// after these changes.
     fn replace_command(&self, process: &mut Process, unit: &str, settings: &[(&str, String)]) -> Result<()> {
         let text = read(&self.path(&format!("/usr/lib/systemd/system/{unit}.service")))?;
         let text = String::from_utf8(text)?;

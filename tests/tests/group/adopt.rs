@@ -1,4 +1,5 @@
-//! Takes over the cluster of a running tikv/pd (`pd-server --adopt`). The old group is the one of `tests::tikv_pd`.
+//! Takes over the cluster of a running tikv/pd (`pd-server --adopt`). The old group is the one of
+//! `tests::tikv_pd`.
 
 use std::process::Command;
 use std::time::Duration;
@@ -38,7 +39,7 @@ fn new_member(setup: Setup, old: &TikvPd) -> Result<Cluster> {
 
 /// A member with the client URL `url` that joins the group of `cluster`.
 fn joining_member_at(url: &str, cluster: &Cluster) -> Result<Process> {
-    let (data, peer) = (cluster.folder().join("second"), format!("http://127.0.0.1:{}", ports::free()?));
+    let (data, peer) = (cluster.directory().join("second"), format!("http://127.0.0.1:{}", ports::free()?));
     let join = cluster.endpoints().remove(0);
     let arguments = [
         ["--name", "second"],
@@ -50,8 +51,8 @@ fn joining_member_at(url: &str, cluster: &Cluster) -> Result<Process> {
     let start = Start {
         program: binaries::pd_server()?,
         arguments: arguments.concat().into_iter().map(str::to_owned).collect(),
-        log: cluster.folder().join("second.log"),
-        folder: cluster.folder().to_path_buf(),
+        log: cluster.directory().join("second.log"),
+        directory: cluster.directory().to_path_buf(),
     };
     Ok(Process::new("second", start))
 }
@@ -107,7 +108,8 @@ async fn a_cluster_under_load_moves_from_tikv_pd() -> Result<()> {
     writers.go_on(200).await?;
     numbers.further(400).await?;
 
-    // The old group ends. A new member at its address directs clients that know only this address to the new group.
+    // The old group ends. A new member at its address directs clients that know only this address to the new
+    // group.
     let old_url = old.url.clone();
     drop(old);
     let mut second = joining_member_at(&old_url, &cluster)?;
@@ -191,7 +193,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     let mut second = new_member(Setup::of_a_test(1, 0), &old)?;
     let said = refusal(second.member(0).process_mut())?;
     ensure!(said.contains(&format!("start this member with --join {url}")), "{said}");
-    ensure!(!second.members()[0].data().exists(), "a refused start leaves a folder behind");
+    ensure!(!second.members()[0].data().exists(), "a refused start leaves a directory behind");
     second.passed()?;
     cluster.passed()
 }
@@ -264,8 +266,8 @@ async fn check_settings(url: &str) -> Result<()> {
         ("pd/api/v2/keyspaces/shop", "/id", json!(7)),
         ("resource-manager/api/v1/config/group/batch", "/priority", json!(3)),
     ] {
-        let answer = http::get_json(&format!("{url}/{route}")).await?;
-        ensure!(answer.pointer(field) == Some(&expected), "{route}: {answer}");
+        let response = http::get_json(&format!("{url}/{route}")).await?;
+        ensure!(response.pointer(field) == Some(&expected), "{route}: {response}");
     }
     let safe_points = http::get_json(&format!("{url}/pd/api/v1/gc/safepoint")).await?;
     let mut services = safe_points["service_gc_safe_points"].as_array().into_iter().flatten();
@@ -363,7 +365,7 @@ async fn records_from_v5_and_v6_mean_what_they_would_after_an_upgrade() -> Resul
         };
         contents.records.insert(record.key.clone(), record);
     }
-    let old = cluster.folder().join("old");
+    let old = cluster.directory().join("old");
     etcd_files::write(&old, &etcd_files::Log::default(), &[], &contents)?;
     cluster
         .member(0)

@@ -37,8 +37,8 @@ async fn renewed(dir: &Path, member: &str, keep: usize) -> Result<Vec<PathBuf>> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_share_a_directory_and_the_status_says_while_they_cannot_write() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (blocker, dir) = (folder.path().join("disk"), folder.path().join("disk/pd"));
+    let directory = tempfile::tempdir()?;
+    let (blocker, dir) = (directory.path().join("disk"), directory.path().join("disk/pd"));
     std::fs::write(&blocker, "")?;
     let mut setup = Setup::of_a_test(3, 1);
     setup.pd_toml += &format!("\n[backup]\ndir = '{}'\ninterval = '1s'\nkeep = 2\n", dir.display());

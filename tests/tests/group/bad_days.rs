@@ -1,4 +1,5 @@
-//! Faults of a cloud, with real processes. The drills of the simulation check for how long each may pause the service.
+//! Faults of a cloud, with real processes. The drills of the simulation check for how long each may pause the
+//! service.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

@@ -1,5 +1,5 @@
-//! Invalid starts of the programs. They must end at once, name the error and a solution, and leave the data directory
-//! unchanged.
+//! Invalid starts of the programs. They must end at once, name the error and a solution, and leave the data
+//! directory unchanged.
 
 use std::collections::BTreeMap;
 use std::fs::Permissions;
@@ -21,16 +21,16 @@ const READ_ONLY: &str = "/sys/read-only";
 
 #[test]
 fn pd_refuses_a_wrong_start() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let file = |name: &str, text: &str| -> Result<String> {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         std::fs::write(&path, text)?;
         Ok(path.to_string_lossy().into_owned())
     };
     let malformed = file("malformed.toml", "name = \n")?;
     let unknown = file("unknown.toml", "[security.role]\nread = ['a']\n")?;
     let wrong = file("wrong.toml", "[schedule]\nmax-store-down-time = \"soon\"\n")?;
-    let missing = folder.path().join("missing.toml").to_string_lossy().into_owned();
+    let missing = directory.path().join("missing.toml").to_string_lossy().into_owned();
     let cases: [(&[&str], &[&str]); 8] = [
         (&["--config", &malformed], &["malformed.toml"]),
         (&["--config", &unknown], &["security.role ", "security.roles?"]),
@@ -42,21 +42,21 @@ fn pd_refuses_a_wrong_start() -> Result<()> {
         (&["--no-such-flag"], &["--no-such-flag"]),
     ];
     for (arguments, words) in cases {
-        let data = folder.path().join("pd");
+        let data = directory.path().join("pd");
         let own = ["--name", "pd1", "--data-dir", &data.to_string_lossy()].map(str::to_string);
         let arguments: Vec<String> =
             own.into_iter().chain(arguments.iter().map(ToString::to_string)).collect();
-        refuses(&binaries::pd_server()?, &arguments, folder.path(), words)?;
-        ensure!(!data.exists(), "{arguments:?} left a data folder behind");
+        refuses(&binaries::pd_server()?, &arguments, directory.path(), words)?;
+        ensure!(!data.exists(), "{arguments:?} left a data directory behind");
     }
     Ok(())
 }
 
 #[test]
 fn the_store_refuses_a_wrong_start() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let file = |name: &str, text: &str| -> Result<String> {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         std::fs::write(&path, text)?;
         Ok(path.to_string_lossy().into_owned())
     };
@@ -70,12 +70,12 @@ fn the_store_refuses_a_wrong_start() -> Result<()> {
         (&["--no-such-flag"], &["--no-such-flag"]),
     ];
     for (arguments, words) in cases {
-        let data = folder.path().join("store");
+        let data = directory.path().join("store");
         let own = ["--pd", "http://127.0.0.1:1", "--data-dir", &data.to_string_lossy()].map(str::to_string);
         let arguments: Vec<String> =
             own.into_iter().chain(arguments.iter().map(ToString::to_string)).collect();
-        refuses(&binaries::store()?, &arguments, folder.path(), words)?;
-        ensure!(!data.exists(), "{arguments:?} left a data folder behind");
+        refuses(&binaries::store()?, &arguments, directory.path(), words)?;
+        ensure!(!data.exists(), "{arguments:?} left a data directory behind");
     }
     Ok(())
 }
@@ -83,8 +83,8 @@ fn the_store_refuses_a_wrong_start() -> Result<()> {
 /// Process supervisors rely on the exit code, so it must be right even if the disk for the output is full.
 #[test]
 fn an_error_that_cannot_be_printed_still_has_its_exit_code() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let data = folder.path().join("pd");
+    let directory = tempfile::tempdir()?;
+    let data = directory.path().join("pd");
     std::fs::create_dir(&data)?;
     std::fs::write(data.join("member.json"), "{")?;
     let (pd, store, tool) = (binaries::pd_server()?, binaries::store()?, binaries::pd_ctl()?);
@@ -92,7 +92,7 @@ fn an_error_that_cannot_be_printed_still_has_its_exit_code() -> Result<()> {
     let check = vec!["--config-check".to_string()];
     let version = vec!["--version".to_string()];
     let missing =
-        vec!["--config".to_string(), folder.path().join("missing.toml").to_string_lossy().into_owned()];
+        vec!["--config".to_string(), directory.path().join("missing.toml").to_string_lossy().into_owned()];
     for (program, arguments, code) in [
         (&pd, &refused, EXIT_NO_RESTART),
         (&pd, &check, 1),
@@ -104,27 +104,27 @@ fn an_error_that_cannot_be_printed_still_has_its_exit_code() -> Result<()> {
         let full = || std::fs::File::options().write(true).open("/dev/full");
         let mut command = Command::new(program);
         let ended =
-            command.args(arguments).current_dir(folder.path()).stdout(full()?).stderr(full()?).status()?;
+            command.args(arguments).current_dir(directory.path()).stdout(full()?).stderr(full()?).status()?;
         ensure!(ended.code() == Some(code), "{} {arguments:?} ended with {ended}", program.display());
     }
     Ok(())
 }
 
-/// SIGHUP, as from a closed terminal, stops a member unless it was started to ignore the signal. A member whose log is
-/// damaged in the middle refuses to start.
+/// SIGHUP, as from a closed terminal, stops a member unless it was started to ignore the signal. A member
+/// whose log is damaged in the middle refuses to start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_log_is_refused_for_good() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let data = folder.path().join("pd");
+    let directory = tempfile::tempdir()?;
+    let data = directory.path().join("pd");
     let arguments = pd_arguments("pd1", &data)?;
     let program = binaries::pd_server()?.to_string_lossy().into_owned();
     let ready = format!("{}/readyz", arguments[5]);
-    // The signal that ends the member, and how it is started. `env` restores SIGHUP, because the tests themselves may
-    // run under nohup.
+    // The signal that ends the member, and how it is started. `env` restores SIGHUP, because the tests
+    // themselves may run under nohup.
     let listens = ["env", "--default-signal=HUP", &program];
     for (end, start) in [("SIGTERM", &["nohup", &program][..]), ("SIGHUP", &listens)] {
         let mut command = tokio::process::Command::new(start[0]);
-        command.args(&start[1..]).args(&arguments).current_dir(folder.path()).kill_on_drop(true);
+        command.args(&start[1..]).args(&arguments).current_dir(directory.path()).kill_on_drop(true);
         let member = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         eventually("it is ready", TIMEOUT, async || http::get(&ready).await.map(|_| ())).await?;
         let id = member.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)).context("it has ended")?;
@@ -145,16 +145,16 @@ async fn a_damaged_log_is_refused_for_good() -> Result<()> {
     let middle = bytes.len() / 2;
     bytes[middle..][..16].fill(0xa5);
     std::fs::write(&log, bytes)?;
-    let output = finish(Command::new(&program).args(&arguments).current_dir(folder.path()))?;
+    let output = finish(Command::new(&program).args(&arguments).current_dir(directory.path()))?;
     ensure!(output.status.code() == Some(EXIT_NO_RESTART), "ended with {}", output.status);
     refused(&output, &["damaged", "pd-ctl member delete", "--join"])
 }
 
 #[test]
-fn a_folder_that_cannot_be_written_is_named() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+fn a_directory_that_cannot_be_written_is_named() -> Result<()> {
+    let directory = tempfile::tempdir()?;
     let pd = pd_arguments("pd1", Path::new(READ_ONLY))?;
-    refuses(&binaries::pd_server()?, &pd, folder.path(), &[READ_ONLY])?;
+    refuses(&binaries::pd_server()?, &pd, directory.path(), &[READ_ONLY])?;
     let own = [
         "--pd".to_string(),
         "http://127.0.0.1:1".into(),
@@ -163,18 +163,18 @@ fn a_folder_that_cannot_be_written_is_named() -> Result<()> {
         "--data-dir".into(),
         READ_ONLY.into(),
     ];
-    refuses(&binaries::store()?, &own, folder.path(), &[READ_ONLY])
+    refuses(&binaries::store()?, &own, directory.path(), &[READ_ONLY])
 }
 
-/// The directory exists and is readable, but not writable. Root can write everywhere, so root starts a copy of the program
-/// as another user.
+/// The directory exists and is readable, but not writable. Root can write everywhere, so root starts a copy
+/// of the program as another user.
 #[test]
-fn a_folder_without_the_right_to_write_is_named() -> Result<()> {
+fn a_directory_without_the_right_to_write_is_named() -> Result<()> {
     const NOBODY: u32 = 65_534;
-    let folder = tempfile::tempdir()?;
-    let data = folder.path().join("read-only");
+    let directory = tempfile::tempdir()?;
+    let data = directory.path().join("read-only");
     std::fs::create_dir(&data)?;
-    for path in [folder.path(), &data] {
+    for path in [directory.path(), &data] {
         std::fs::set_permissions(path, Permissions::from_mode(0o555))?;
     }
     let programs = tempfile::tempdir()?;
@@ -192,7 +192,7 @@ fn a_folder_without_the_right_to_write_is_named() -> Result<()> {
         if rustix::process::geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
         }
-        command.args(&arguments).current_dir(folder.path());
+        command.args(&arguments).current_dir(directory.path());
         let output = finish(&mut command)?;
         refused(&output, &[&data.to_string_lossy()]).with_context(|| copy.display().to_string())?;
         ensure!(files(&data)?.is_empty(), "{} was written to", data.display());
@@ -201,28 +201,28 @@ fn a_folder_without_the_right_to_write_is_named() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn folders_in_use_or_of_others_are_refused() -> Result<()> {
+async fn directories_in_use_or_of_others_are_refused() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 1)).await?;
-    let folder = cluster.folder().to_path_buf();
+    let directory = cluster.directory().to_path_buf();
     let pd_data = cluster.members()[0].data().to_path_buf();
     let store_data = cluster.stores()[0].data().to_path_buf();
 
     // Another process already uses the directory.
     let name = cluster.members()[0].name().to_string();
     let (pd, store) = (binaries::pd_server()?, binaries::store()?);
-    refuses(&pd, &pd_arguments(&name, &pd_data)?, &folder, &[&pd_data.to_string_lossy(), "in use"])?;
+    refuses(&pd, &pd_arguments(&name, &pd_data)?, &directory, &[&pd_data.to_string_lossy(), "in use"])?;
     let endpoint = cluster.endpoints()[0].clone();
     refuses(
         &store,
         &store_arguments(&endpoint, &store_data)?,
-        &folder,
+        &directory,
         &[&store_data.to_string_lossy(), "in use"],
     )?;
 
     // The directory belongs to a member with another name.
     cluster.member(0).kill()?;
     let before = files(&pd_data)?;
-    refuses(&pd, &pd_arguments("other", &pd_data)?, &folder, &[&name, "other"])?;
+    refuses(&pd, &pd_arguments("other", &pd_data)?, &directory, &[&name, "other"])?;
     ensure!(files(&pd_data)? == before, "a refused start changed {}", pd_data.display());
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
@@ -236,7 +236,7 @@ async fn folders_in_use_or_of_others_are_refused() -> Result<()> {
     cluster.store(0).kill()?;
     let words = [ours.to_string(), theirs.to_string()];
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    refuses(&store, &store_arguments(&other.endpoints()[0], &store_data)?, &folder, &words)?;
+    refuses(&store, &store_arguments(&other.endpoints()[0], &store_data)?, &directory, &words)?;
     ensure!(
         !other.client().await?.is_bootstrapped().await?,
         "the refused store bootstrapped the other cluster"
@@ -255,7 +255,7 @@ async fn folders_in_use_or_of_others_are_refused() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_with_the_folder_of_another_cluster_is_refused_by_the_others() -> Result<()> {
+async fn a_member_with_the_directory_of_another_cluster_is_refused_by_the_others() -> Result<()> {
     const STRAY: usize = 0;
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
     let mut other = Cluster::prepare(Setup::of_a_test(3, 0))?;
@@ -269,7 +269,8 @@ async fn a_member_with_the_folder_of_another_cluster_is_refused_by_the_others() 
         other.member(index).kill()?;
     }
 
-    // The member starts at its own addresses, but with the directory of the other group's member of the same name.
+    // The member starts at its own addresses, but with the directory of the other group's member of the same
+    // name.
     cluster.member(STRAY).kill()?;
     let own = cluster.members()[STRAY].data().to_string_lossy().into_owned();
     let foreign = other.members()[STRAY].data().to_string_lossy().into_owned();
@@ -297,12 +298,12 @@ async fn a_member_with_the_folder_of_another_cluster_is_refused_by_the_others() 
     );
     if let Ok(stray) = stray.await {
         let given = stray.get_timestamp().await;
-        // The member may have forwarded the request to the leader. It must never answer for the other group.
+        // The member may have forwarded the request to the leader. It must never respond for the other group.
         ensure!(stray.cluster_id() == ours || given.is_err(), "the stray member gives {given:?}");
     }
 
-    // With its own directory, the member belongs to the group again. The group needs it for a majority when another member
-    // is killed.
+    // With its own directory, the member belongs to the group again. The group needs it for a majority when
+    // another member is killed.
     cluster.member(STRAY).kill()?;
     change_argument(&mut cluster, STRAY, &foreign, &own);
     cluster.start_members()?;
@@ -347,9 +348,9 @@ fn store_arguments(pd: &str, data: &Path) -> Result<Vec<String>> {
 }
 
 /// Checks that the program ends by itself with an error whose text has all of `words`.
-fn refuses(program: &Path, arguments: &[String], folder: &Path, words: &[&str]) -> Result<()> {
+fn refuses(program: &Path, arguments: &[String], directory: &Path, words: &[&str]) -> Result<()> {
     let mut command = Command::new(program);
-    command.args(arguments).current_dir(folder);
+    command.args(arguments).current_dir(directory);
     let named = || format!("{} {arguments:?}", program.display());
     refused(&finish(&mut command).with_context(named)?, words).with_context(named)
 }
@@ -383,9 +384,9 @@ fn finish(command: &mut Command) -> Result<Output> {
 }
 
 /// Lists all files below a directory with their lengths.
-fn files(folder: &Path) -> Result<BTreeMap<PathBuf, u64>> {
+fn files(directory: &Path) -> Result<BTreeMap<PathBuf, u64>> {
     let mut found = BTreeMap::new();
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             found.extend(files(&entry.path())?);

@@ -138,7 +138,7 @@ async fn a_misspelt_key_is_reported_and_stops_no_member() -> Result<()> {
     ensure!(cluster.members()[0].process().log_text()?.contains(warning), "the log has no warning");
 
     // tiup stops if this check fails.
-    let file = cluster.folder().join("misspelt.toml");
+    let file = cluster.directory().join("misspelt.toml");
     std::fs::write(&file, pd_toml)?;
     let checked =
         Command::new(binaries::pd_server()?).args(["--config-check", "--config"]).arg(file).output()?;
@@ -159,7 +159,7 @@ fn etcd() -> Result<Option<PathBuf>> {
 async fn the_status_names_a_tikv_pd_that_was_installed_by_accident() -> Result<()> {
     let Some(etcd) = etcd()? else { return Ok(()) };
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
-    let program = cluster.folder().join("pd-server");
+    let program = cluster.directory().join("pd-server");
     std::fs::copy(binaries::pd_server()?, &program)?;
     cluster.member(2).process_mut().start_mut().program.clone_from(&program);
     cluster.start_members()?;

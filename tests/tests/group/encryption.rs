@@ -65,7 +65,7 @@ impl Scene {
             "group_id": "pd", "id": mark.len().to_string(), "start_key": "", "end_key": hex::encode(end_key),
             "role": "voter", "count": 3, "index": 1, "override": true,
         }]);
-        let file = self.cluster.folder().join("rule.json");
+        let file = self.cluster.directory().join("rule.json");
         std::fs::write(&file, rule.to_string())?;
         eventually("the rule", TIMEOUT, async || {
             self.pd_ctl(&format!("config placement-rules save --in {}", file.display()))
@@ -130,7 +130,7 @@ async fn marked_keys_are_in_no_file_while_encryption_is_on_and_survive_every_cha
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
     let mut scene = Scene { stores: MockStores::start(&cluster.endpoints(), 3, 20).await?, cluster, backups };
-    let [first_key, second_key] = [1, 2].map(|key| encryption_toml(scene.cluster.folder(), key));
+    let [first_key, second_key] = [1, 2].map(|key| encryption_toml(scene.cluster.directory(), key));
     let (first_key, second_key) = (first_key?, second_key?);
     scene.mark(old).await?;
     scene.restart(0, PLAIN).await?;
@@ -154,7 +154,7 @@ async fn marked_keys_are_in_no_file_while_encryption_is_on_and_survive_every_cha
     }
     group_is(&scene.cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
     scene.restart(0, &second_key).await?;
-    std::fs::remove_file(scene.cluster.folder().join("master-1.key"))?;
+    std::fs::remove_file(scene.cluster.directory().join("master-1.key"))?;
     scene.restart(0, &second_key).await?;
     seen.extend(scene.showing(new));
     ensure!(seen.is_empty(), "{new} was in {seen:?}");
@@ -167,13 +167,16 @@ async fn marked_keys_are_in_no_file_while_encryption_is_on_and_survive_every_cha
     scene.restart(0, PLAIN).await?;
     scene.shown_in(new, &ALL).await?;
     let status = format!("{}/pd/api/v2/health", scene.cluster.members()[1].client_url());
-    eventually("the warning", TIMEOUT, async || http::expect("GET", &status, "", 200, "on pd-1 in plain text").await).await?;
+    eventually("the warning", TIMEOUT, async || {
+        http::expect("GET", &status, "", 200, "on pd-1 in plain text").await
+    })
+    .await?;
     ensure!(
         !std::fs::read_to_string(scene.cluster.members()[0].data().join("member.json"))?
             .contains("encryption")
     );
 
-    let (file, data) = (scene.cluster.folder().join("kept"), scene.cluster.members()[0].data().to_owned());
+    let (file, data) = (scene.cluster.directory().join("kept"), scene.cluster.members()[0].data().to_owned());
     std::fs::write(&file, backup)?;
     (0..3).try_for_each(|index| scene.cluster.member(index).kill())?;
     std::fs::remove_dir_all(&data)?;

@@ -38,7 +38,8 @@ async fn a_leader_with_a_full_disk_gives_up_leadership_and_follows_again_once_th
     .await?;
     println!("{} leads {:?} after the disk was full", cluster.members()[next].name(), filled.elapsed());
 
-    // The member still writes to its reserve. The second call takes that space, too, and then its writes wait.
+    // The member still writes to its reserve. The second call takes that space, too, and then its writes
+    // wait.
     disks[full].fill()?;
     clients.further(1_000).await?;
     ensure!(cluster.members().iter().all(|member| member.process().is_running()), "a process has ended");
@@ -51,9 +52,9 @@ async fn a_leader_with_a_full_disk_gives_up_leadership_and_follows_again_once_th
         })
         .await?;
     }
-    // The member still answers reads of the replicated state.
+    // The member still responds to reads of the replicated state.
     let members = format!("{}/pd/api/v1/members", cluster.members()[full].client_url());
-    web::get(&members).await.context("the member with the full disk answers")?;
+    web::get(&members).await.context("the member with the full disk responds")?;
 
     disks[full].free()?;
     let url = format!("{}/pd/api/v2/health", cluster.members()[next].client_url());
@@ -91,7 +92,8 @@ async fn a_store_with_a_full_disk_goes_on_once_there_is_room() -> Result<()> {
     cluster.wait_for_stores_up(1).await?;
     let client = stock_raw_client(&cluster.endpoints()).await?;
     again(|| client.put("key".to_string(), "before".to_string())).await?;
-    // The first call leaves the reserve, which the store uses for this write. The second call takes that space, too.
+    // The first call leaves the reserve, which the store uses for this write. The second call takes that
+    // space, too.
     disk.fill()?;
     again(|| client.put("key".to_string(), "on the reserve".to_string())).await?;
     disk.fill()?;
@@ -118,7 +120,8 @@ async fn a_store_with_a_full_disk_goes_on_once_there_is_room() -> Result<()> {
     cluster.passed()
 }
 
-/// The store's Raft thread sends heartbeats while the state machine waits for room. So no other store would campaign.
+/// The store's Raft thread sends heartbeats while the state machine waits for room. So no other store would
+/// campaign.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_gets_another_leader_when_the_disk_of_its_leader_is_full() -> Result<()> {
     if !external::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {

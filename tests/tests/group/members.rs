@@ -1,5 +1,6 @@
-//! Changes of membership under load. A group of one member grows to three, loses a member, replaces it, and loses its
-//! leader. Each step is repeated, and clients that request timestamps and IDs must not notice anything.
+//! Changes of membership under load. A group of one member grows to three, loses a member, replaces it, and
+//! loses its leader. Each step is repeated, and clients that request timestamps and IDs must not notice
+//! anything.
 
 use anyhow::{Context, Result, ensure};
 use hyper::{Method, StatusCode};
@@ -9,8 +10,8 @@ use tests::membership::{EXIT_NO_RESTART, ends, group_is, join, leader, leader_ur
 use tests::timestamp_clients::TimestampClients;
 
 const CLIENTS: usize = 4;
-/// Answers that the clients must receive after each step.
-const ANSWERS_A_STEP: u64 = 100;
+/// Responses that the clients must receive after each step.
+const RESPONSES_A_STEP: u64 = 100;
 
 async fn ask(cluster: &Cluster, method: Method, path: &str) -> Result<(StatusCode, String)> {
     let url = format!("{}/pd/api/v1/{path}", leader_url(cluster).await?);
@@ -18,8 +19,8 @@ async fn ask(cluster: &Cluster, method: Method, path: &str) -> Result<(StatusCod
     Ok((status, String::from_utf8_lossy(&body).trim().to_string()))
 }
 
-/// Removes a member by name. Repeats the request until the leader confirms it, because the leader may change at any
-/// time.
+/// Removes a member by name. Repeats the request until the leader confirms it, because the leader may change
+/// at any time.
 async fn remove(cluster: &Cluster, name: &str) -> Result<()> {
     eventually(&format!("{name} removed"), TIMEOUT, async || {
         let (status, body) = ask(cluster, Method::DELETE, &format!("members/name/{name}")).await?;
@@ -44,26 +45,26 @@ async fn members_come_and_go_under_load() -> Result<()> {
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
     let mut clients = TimestampClients::start(&cluster, CLIENTS).await?;
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
     for _ in 0..2 {
         is_refused(&cluster, "pd-1", &["pd-1 is the only voting member", "pd-server --join"]).await?;
     }
     let first = [cluster.members()[0].client_url()];
 
-    // The second member is only a learner, so its death does not stop the group. After a restart, it is the same
-    // member.
+    // The second member is only a learner, so its death does not stop the group. After a restart, it is the
+    // same member.
     let second = join(&mut cluster, "pd-2", &first)?;
     group_is(&cluster, &["pd-1"], &["pd-2"]).await?;
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
     cluster.member(second).kill()?;
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
     cluster.member(second).start()?;
 
     // The third member joins through a peer URL. Both new members are promoted together.
     let peer_url = [cluster.members()[0].peer_url()];
     let third = join(&mut cluster, "pd-3", &peer_url)?;
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
     cluster.member(third).kill()?;
     cluster.member(third).start()?;
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
@@ -76,8 +77,8 @@ async fn members_come_and_go_under_load() -> Result<()> {
     }
     ends(&mut cluster, impostor, 1, &[])?;
 
-    // The third member dies. No other member can be removed now, but this one can, and a new member replaces it under
-    // the same name.
+    // The third member dies. No other member can be removed now, but this one can, and a new member replaces
+    // it under the same name.
     cluster.member(third).kill()?;
     let leads = leader(&cluster).await?;
     let healthy = if leads == second { "pd-1" } else { "pd-2" };
@@ -89,13 +90,13 @@ async fn members_come_and_go_under_load() -> Result<()> {
         remove(&cluster, "pd-3").await?;
         group_is(&cluster, &["pd-1", "pd-2"], &[]).await?;
     }
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
     let replacement = join(&mut cluster, "pd-3", &first)?;
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
 
-    // The removed member starts again. It learns of its removal from the others and records it. The group is not
-    // affected.
+    // The removed member starts again. It learns of its removal from the others and records it. The group is
+    // not affected.
     cluster.member(third).start()?;
     ends(&mut cluster, third, EXIT_NO_RESTART, &["was removed from its group"])?;
     for _ in 0..2 {
@@ -103,7 +104,7 @@ async fn members_come_and_go_under_load() -> Result<()> {
         ends(&mut cluster, third, EXIT_NO_RESTART, &["start it with an empty --data-dir and --join"])?;
     }
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
 
     // The leader itself is removed.
     let leading = leader(&cluster).await?;
@@ -118,20 +119,20 @@ async fn members_come_and_go_under_load() -> Result<()> {
     group_is(&cluster, &rest, &[]).await?;
     remove(&cluster, &name).await?;
     ends(&mut cluster, leading, 0, &["was removed from its group", "it transfers its leadership first"])?;
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
     ensure!(cluster.member(replacement).process().is_running() || leading == replacement, "it lives");
 
     // The group grows to three members again.
     let url = [leader_url(&cluster).await?];
     join(&mut cluster, "pd-4", &url)?;
     group_is(&cluster, &[rest[0], rest[1], "pd-4"], &[]).await?;
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
     clients.judge().await?;
     cluster.passed()
 }
 
-/// A paused member is removed while another member waits for its handshake. After it resumes, only this member must
-/// end.
+/// A paused member is removed while another member waits for its handshake. After it resumes, only this
+/// member must end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_hung_when_it_was_removed_takes_nobody_along() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
@@ -193,7 +194,7 @@ async fn leadership_goes_where_it_is_wanted() -> Result<()> {
     }
     let (status, body) = ask(&cluster, Method::POST, "leader/transfer/nobody").await?;
     ensure!(status == StatusCode::INTERNAL_SERVER_ERROR && body.contains("no valid pd"), "{status} {body}");
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
 
     eventually("the leader resigns", TIMEOUT, async || {
         let (status, body) = ask(&cluster, Method::POST, "leader/resign").await?;
@@ -206,7 +207,7 @@ async fn leadership_goes_where_it_is_wanted() -> Result<()> {
     .await?;
     let now = leader(&cluster).await?;
     ensure!(now != other, "{to} leads still");
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
 
     // Transfers leadership by priority. The priority is shown and stored, and leadership follows it.
     let wanted = (now + 1) % 3;
@@ -234,7 +235,7 @@ async fn leadership_goes_where_it_is_wanted() -> Result<()> {
     let (_, body) = ask(&cluster, Method::GET, "leader").await?;
     let shown: serde_json::Value = serde_json::from_str(&body)?;
     ensure!(shown["name"] == name.as_str(), "{body}");
-    clients.further(ANSWERS_A_STEP).await?;
+    clients.further(RESPONSES_A_STEP).await?;
     clients.judge().await?;
     cluster.passed()
 }
@@ -286,12 +287,12 @@ async fn bad_input_changes_no_member() -> Result<()> {
     let base = cluster.members()[0].client_url();
     for (method, path, body, expected, words) in cases {
         let url = format!("{base}/pd/api/v1/{path}");
-        let (status, _, answer) = http::send(method.clone(), &url, body).await?;
-        let answer = String::from_utf8_lossy(&answer);
+        let (status, _, response) = http::send(method.clone(), &url, body).await?;
+        let response = String::from_utf8_lossy(&response);
         let shown = body.get(..80).unwrap_or(body);
         ensure!(
-            status.as_u16() == expected && answer.contains(words),
-            "{method} {path} {shown}: {status} {answer}, expected {expected} {words}"
+            status.as_u16() == expected && response.contains(words),
+            "{method} {path} {shown}: {status} {response}, expected {expected} {words}"
         );
     }
     // A single member stays leader when it is asked to resign. As in tikv/pd, this is not an error.

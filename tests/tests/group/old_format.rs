@@ -14,9 +14,9 @@ use tests::format_1;
 use tests::replay::tidb::members::Members;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn folders_of_format_1_open_whole() -> Result<()> {
+async fn directories_of_format_1_open_whole() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(1, 1))?;
-    format_1::unpack(cluster.folder())?;
+    format_1::unpack(cluster.directory())?;
     // The second start reads the directories that the first one has converted.
     for start in 0..2 {
         cluster.start_members()?;
@@ -32,8 +32,9 @@ async fn folders_of_format_1_open_whole() -> Result<()> {
     cluster.passed()
 }
 
-/// The programs of commit b0994f7 wrote the directories of three members and three stores, and were ended with SIGKILL. For
-/// their last start, the clock of the members was 100 years ahead. So only the stored bound keeps timestamps rising.
+/// The programs of commit b0994f7 wrote the directories of three members and three stores, and were ended
+/// with SIGKILL. For their last start, the clock of the members was 100 years ahead. So only the stored bound
+/// keeps timestamps rising.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_group_of_format_1_opens_whole() -> Result<()> {
     let mut setup = Setup::of_a_test(3, 3);
@@ -41,7 +42,7 @@ async fn a_killed_group_of_format_1_opens_whole() -> Result<()> {
     setup.preferred = Some(PreferredPorts { pd: 20_810, store: 20_820, status: 20_830 });
     let mut cluster = Cluster::prepare(setup)?;
     ensure!(cluster.replaced_ports().is_empty(), "{:?}", cluster.replaced_ports());
-    format_1::unpack_archive("format-1-group.tar.gz", cluster.folder())?;
+    format_1::unpack_archive("format-1-group.tar.gz", cluster.directory())?;
     cluster.start_members()?;
     let leader = cluster.wait_for_pd_leader().await?;
     let url = cluster.members()[leader].client_url();
@@ -68,8 +69,8 @@ async fn a_killed_group_of_format_1_opens_whole() -> Result<()> {
         ("store/1", "/status/region_weight", json!(3)),
         ("stores/limit", "/1/add-peer", json!(44)),
     ] {
-        let answer = read(path).await?;
-        ensure!(answer.pointer(pointer) == Some(&expected), "{pointer} is not {expected}: {answer}");
+        let response = read(path).await?;
+        ensure!(response.pointer(pointer) == Some(&expected), "{pointer} is not {expected}: {response}");
     }
     let schedulers = read("schedulers").await?.to_string();
     ensure!(schedulers.contains("balance-region") && !schedulers.contains("balance-leader"), "{schedulers}");
@@ -94,8 +95,9 @@ async fn a_killed_group_of_format_1_opens_whole() -> Result<()> {
     cluster.passed()
 }
 
-/// The programs of commit 2a8ad10d wrote the directories of three members and three stores, and were killed with SIGKILL
-/// right after they had saved a snapshot. `format-2.jsonl` has their responses to requests that read the whole state.
+/// The programs of commit 2a8ad10d wrote the directories of three members and three stores, and were killed
+/// with SIGKILL right after they had saved a snapshot. `format-2.jsonl` has their responses to requests that
+/// read the whole state.
 ///
 /// Both parts are in one test because the directories and the snapshot contain the same fixed addresses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -106,7 +108,7 @@ async fn a_killed_group_of_format_2_and_its_snapshot_open_whole() -> Result<()> 
     setup.preferred = Some(PreferredPorts { pd: 20_840, store: 20_850, status: 20_860 });
     let mut cluster = Cluster::prepare(setup)?;
     ensure!(cluster.replaced_ports().is_empty(), "{:?}", cluster.replaced_ports());
-    format_1::unpack_archive(ARCHIVE, cluster.folder())?;
+    format_1::unpack_archive(ARCHIVE, cluster.directory())?;
     cluster.start_members()?;
     check_format_2(&mut cluster, Source::Directories).await.context("after a start on the directories")?;
 
@@ -116,8 +118,8 @@ async fn a_killed_group_of_format_2_and_its_snapshot_open_whole() -> Result<()> 
         cluster.store(index).kill()?;
         std::fs::remove_dir_all(cluster.stores()[index].data())?;
     }
-    format_1::unpack_archive(ARCHIVE, cluster.folder())?;
-    let snapshot = cluster.folder().join("snapshot");
+    format_1::unpack_archive(ARCHIVE, cluster.directory())?;
+    let snapshot = cluster.directory().join("snapshot");
     let member = cluster.member(0);
     std::fs::remove_dir_all(member.data())?;
     let mut restore = Command::new(binaries::pd_ctl()?);

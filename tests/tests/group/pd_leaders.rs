@@ -1,4 +1,5 @@
-//! Five PD leaders in a row are killed under load. No timestamp may go back, and no ID may be given out twice.
+//! Five PD leaders in a row are killed under load. No timestamp may go back, and no ID may be given out
+//! twice.
 
 use anyhow::{Context, Result, bail, ensure};
 use pd_client::{Client, Options};
@@ -14,8 +15,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 const CLIENTS: usize = 8;
 const LEADERS_KILLED: usize = 5;
-/// Answers that the clients must receive under each leader before it is killed.
-const ANSWERS_A_LEADER: u64 = 200;
+/// Responses that the clients must receive under each leader before it is killed.
+const RESPONSES_A_LEADER: u64 = 200;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_leaders_die_under_load() -> Result<()> {
@@ -26,7 +27,7 @@ async fn five_leaders_die_under_load() -> Result<()> {
     let mut killed = Vec::new();
     for _ in 0..LEADERS_KILLED {
         let leader = cluster.wait_for_pd_leader().await?;
-        clients.further(ANSWERS_A_LEADER).await?;
+        clients.further(RESPONSES_A_LEADER).await?;
         let pid = cluster.member(leader).process().pid().context("the leader runs")?;
         let name = cluster.member(leader).name().to_string();
         cluster.member(leader).kill()?;
@@ -34,13 +35,13 @@ async fn five_leaders_die_under_load() -> Result<()> {
         // The other two members elect the next leader first. Then the killed one starts again.
         cluster.wait_for_pd_leader().await?;
         cluster.start_members()?;
-        // The next leader is killed only after this member is back, because the group needs two of three members for an
-        // election.
+        // The next leader is killed only after this member is back, because the group needs two of three
+        // members for an election.
         let ready = format!("{}/readyz", cluster.members()[leader].client_url());
         eventually("the dead one is back", TIMEOUT, async || http::get(&ready).await).await?;
     }
     cluster.wait_for_pd_leader().await?;
-    clients.further(ANSWERS_A_LEADER).await?;
+    clients.further(RESPONSES_A_LEADER).await?;
 
     clients.judge().await?;
     println!("killed {killed:?}");
@@ -48,8 +49,8 @@ async fn five_leaders_die_under_load() -> Result<()> {
     cluster.passed()
 }
 
-/// Each killed leader has logged its election with its process ID and member ID. Each term must be higher than the one
-/// before.
+/// Each killed leader has logged its election with its process ID and member ID. Each term must be higher
+/// than the one before.
 async fn terms_rise(cluster: &mut Cluster, killed: &[(String, u32)]) -> Result<()> {
     let members = cluster.client().await?.get_members().await?.members;
     let mut terms = Vec::new();
@@ -97,10 +98,10 @@ async fn a_stopped_leader_gives_no_timestamp_when_it_goes_on() -> Result<()> {
     let (ask, questions) = mpsc::channel(1);
     ask.send(question.clone()).await?;
     let mut pd = PdClient::new(connection.channel.clone());
-    let mut answers =
+    let mut responses =
         timeout(TIMEOUT, pd.tso(ReceiverStream::new(questions))).await?.context("the leader")?.into_inner();
-    let first = timeout(TIMEOUT, answers.message()).await??;
-    ensure!(first.is_some_and(|it| it.timestamp.is_some()), "the leader answers while it leads");
+    let first = timeout(TIMEOUT, responses.message()).await??;
+    ensure!(first.is_some_and(|it| it.timestamp.is_some()), "the leader responds while it leads");
 
     cluster.member(old).process().pause()?;
     let others: Vec<String> = cluster
@@ -121,15 +122,15 @@ async fn a_stopped_leader_gives_no_timestamp_when_it_goes_on() -> Result<()> {
     })
     .await?;
 
-    // The request waits in the socket of the paused member. So after it resumes, it may read the request before it
-    // learns of the new leader.
+    // The request waits in the socket of the paused member. So after it resumes, it may read the request
+    // before it learns of the new leader.
     let before = connection.unread()?;
     ask.send(question).await?;
     connection.arrived(before).await?;
     cluster.member(old).process().resume()?;
-    match timeout(TIMEOUT, answers.message()).await? {
+    match timeout(TIMEOUT, responses.message()).await? {
         Err(status) => ensure!(status.message().contains("not leader"), "the stream ends with {status:?}"),
-        Ok(answer) => bail!("the old leader answers {answer:?}"),
+        Ok(response) => bail!("the old leader responds with {response:?}"),
     }
     cluster.passed()
 }

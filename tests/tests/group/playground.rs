@@ -1,5 +1,5 @@
-//! The playground as CI runs it. The PD leader and a store are killed under load, and no data may be lost. If a lost
-//! write is simulated, the summary must report it.
+//! The playground as CI runs it. The PD leader and a store are killed under load, and no data may be lost. If
+//! a lost write is simulated, the summary must report it.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};
@@ -69,10 +69,10 @@ fn a_lost_write_is_found_out() -> Result<()> {
 }
 
 fn play(arguments: &[&str]) -> Result<Output> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let mut child = Command::new(testkit::cluster::binaries::find("tools", "playground")?)
         .args(arguments)
-        .current_dir(folder.path())
+        .current_dir(directory.path())
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -106,7 +106,8 @@ fn read_all(from: &mut impl std::io::Read) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Parses the lines `name: value` of the summary. All of them must exist in order, with the names that scripts expect.
+/// Parses the lines `name: value` of the summary. All of them must exist in order, with the names that
+/// scripts expect.
 fn summary(output: &Output) -> Result<BTreeMap<&'static str, String>> {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let lines = text.lines().filter_map(|line| line.split_once(": "));

@@ -1,5 +1,5 @@
-//! Acknowledged data survives a power cut. `tests::power_cut` explains the method, and `make power-cuts` makes more
-//! cuts.
+//! Acknowledged data survives a power cut. `tests::power_cut` explains the method, and `make power-cuts`
+//! makes more cuts.
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
@@ -8,14 +8,15 @@ use tests::power_cut::{CutOperation, CutPlan, CutReport, NameSyncs, cut_power, j
 
 /// Determines when the power is cut.
 const SEED: u64 = 1;
-/// Cuts of an operation that also has to detect missing syncs. Both runs make the same cuts, so that the second one shows
-/// how sensitive the first one is.
+/// Cuts of an operation that also has to detect missing syncs. Both runs make the same cuts, so that the
+/// second one shows how sensitive the first one is.
 const CUTS_WITH_PROOF: usize = 26;
-/// Cuts of each other operation. Every recording has a different timing, so repeated runs cover different moments.
+/// Cuts of each other operation. Every recording has a different timing, so repeated runs cover different
+/// moments.
 const CUTS: usize = 8;
 
-/// Returns paths whose syncs are essential. If the model ignores them, data must be lost. Otherwise the tests would
-/// prove nothing.
+/// Returns paths whose syncs are essential. If the model ignores them, data must be lost. Otherwise the tests
+/// would prove nothing.
 fn needed(operation: CutOperation) -> &'static [&'static str] {
     match operation {
         CutOperation::Membership => &["*/raft/*", "*/state/*", "*/"],

@@ -1,5 +1,5 @@
-//! A group that has lost its disks and has no snapshot is started again from what its stores know. Regions that have lost
-//! most of their replicas go on with the ones that are left.
+//! A group that has lost its disks and has no snapshot is started again from what its stores know. Regions
+//! that have lost most of their replicas go on with the ones that are left.
 
 use std::path::Path;
 use std::process::Output;
@@ -83,7 +83,7 @@ async fn a_lost_group_goes_on_from_its_stores() -> Result<()> {
 
     cluster.member(0).kill()?;
     std::fs::remove_dir_all(cluster.members()[0].data())?;
-    let file = cluster.folder().join("recovered");
+    let file = cluster.directory().join("recovered");
     let stores: Vec<String> = cluster.stores().iter().map(Store::address).collect();
     let done = recover(&file, &stores, &["-o", "json"])?;
     ensure!(done.status.success(), "{}", printed(&done));
@@ -145,7 +145,7 @@ async fn stores_that_wait_for_pd_need_only_the_id_of_their_cluster() -> Result<(
     std::fs::remove_dir_all(cluster.members()[0].data())?;
     cluster.start_stores()?;
 
-    let file = cluster.folder().join("recovered");
+    let file = cluster.directory().join("recovered");
     let path = file.to_str().context("a path")?;
     let done = run_pd_ctl(&["recover", path, "--cluster-id", &cluster_id.to_string()])?;
     ensure!(done.status.success(), "{}", printed(&done));
@@ -165,7 +165,7 @@ async fn stores_that_do_not_make_up_a_cluster_are_refused() -> Result<()> {
     let cluster = Cluster::start(Setup::of_a_test(1, STORES)).await?;
     let other = Cluster::start(Setup::of_a_test(1, 1)).await?;
     cluster.wait_for_voters(STORES).await?;
-    let file = cluster.folder().join("recovered");
+    let file = cluster.directory().join("recovered");
     let all: Vec<String> = cluster.stores().iter().map(Store::address).collect();
     let with = |address: &str| [all.clone(), vec![address.to_owned()]].concat();
     let silent = format!("127.0.0.1:{}", ports::free()?);

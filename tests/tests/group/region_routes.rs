@@ -1,5 +1,5 @@
-//! PD still knows all Regions after its leader or all members were killed. As with TiKV, an idle Region sends no
-//! heartbeat to the new leader.
+//! PD still knows all Regions after its leader or all members were killed. As with TiKV, an idle Region sends
+//! no heartbeat to the new leader.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -25,15 +25,17 @@ const BALANCED_AFTER: Duration = Duration::from_secs(12);
 const WRITTEN_AFTER: Duration = Duration::from_secs(2);
 /// Longest time until a store has sent its first reports to a new PD leader.
 const REPORTED_AFTER: Duration = Duration::from_secs(5);
-/// The usual deadline of a client, which looks for all Regions right after a kill. `make bench` measures how long it takes.
+/// The usual deadline of a client, which looks for all Regions right after a kill. `make bench` measures how
+/// long it takes.
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
 const HIBERNATED_REGIONS: usize = 2_000;
 /// Enough for several pages of the index. Each of them costs three Raft peers that never hibernate.
 const REAL_REGIONS: usize = 400;
-/// Regions that are placed by hand. Each is then split into the same number of parts, so PD has nothing to balance.
+/// Regions that are placed by hand. Each is then split into the same number of parts, so PD has nothing to
+/// balance.
 const PLACED: usize = 8;
-/// TiKV's intervals, 2 s and 10 s. The Raft groups of `store` do not hibernate, and their messages would take much of
-/// the CPU time with the shorter intervals that `store` has by default.
+/// TiKV's intervals, 2 s and 10 s. The Raft groups of `store` do not hibernate, and their messages would take
+/// much of the CPU time with the shorter intervals that `store` has by default.
 const RAFT_INTERVALS: &str = "raft-heartbeat-ticks = 20\nraft-election-timeout-ticks = 100\n";
 /// Checks that would be wrong after a kill of PD.
 const FALSE_ALARMS: [&str; 2] = ["KEYS_UNROUTABLE", "REGION_SILENT"];
@@ -79,7 +81,8 @@ async fn regions_of_real_stores_stay_known_over_kills() -> Result<()> {
         if health["verdict"] != "ok" || operators.as_array().is_some_and(|list| !list.is_empty()) {
             calm = Instant::now();
         }
-        // After a transfer has timed out on a busy machine, the balance of leaders only pauses. A new leader would resume it.
+        // After a transfer has timed out on a busy machine, the balance of leaders only pauses. A new leader
+        // would resume it.
         for store in &stores {
             let why = http::get_json(&format!("{url}/pd/api/v2/why/store/{}", store.id)).await?;
             if why["lines"].to_string().contains("IgnoredTransfer") {
@@ -105,8 +108,8 @@ async fn split_at<'a>(url: &str, keys: impl Iterator<Item = &'a Vec<u8>>) -> Res
     let split_keys = keys.map(|key| Bytes::copy_from_slice(key)).collect();
     let request = pdpb::SplitRegionsRequest { header, split_keys, retry_limit: 0 };
     eventually("the splits", 2 * TIMEOUT, async || {
-        let answer = pd.split_regions(request.clone()).await?.into_inner();
-        ensure!(answer.finished_percentage == 100, "{} % of them are done", answer.finished_percentage);
+        let response = pd.split_regions(request.clone()).await?.into_inner();
+        ensure!(response.finished_percentage == 100, "{} % of them are done", response.finished_percentage);
         Ok(())
     })
     .await
@@ -143,9 +146,10 @@ async fn place_evenly(cluster: &Cluster, url: &str) -> Result<()> {
     .await
 }
 
-/// A client can allow followers to answer. They learn of each split, and none of them goes back to an older epoch.
+/// A client can allow followers to respond. They learn of each split, and none of them goes back to an older
+/// epoch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_answer_lookups_and_never_go_back() -> Result<()> {
+async fn followers_respond_to_lookups_and_never_go_back() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(3, 1)).await?;
     let newest = [const { AtomicU64::new(0) }; 3];
     for round in 0..6_u8 {
@@ -161,7 +165,7 @@ async fn followers_answer_lookups_and_never_go_back() -> Result<()> {
             let url = cluster.members()[member].client_url();
             eventually("the new Region on each member", TIMEOUT, async || {
                 let Ok(region) = ask_follower(&url, &key).await else {
-                    anyhow::bail!("no answer from {url}")
+                    anyhow::bail!("no response from {url}")
                 };
                 let version = region.region_epoch.unwrap_or_default().version;
                 // An older response ends the test, because it would not be the same after the next attempt.
@@ -195,8 +199,8 @@ async fn ask_follower(url: &str, key: &[u8]) -> Result<metapb::Region> {
     let mut request =
         tonic::Request::new(pdpb::GetRegionRequest { header, region_key, ..Default::default() });
     request.metadata_mut().insert("pd-allow-follower-handle", "true".parse()?);
-    let answer = pd.get_region(request).await?.into_inner();
-    answer.region.with_context(|| format!("no Region: {:?}", answer.header))
+    let response = pd.get_region(request).await?.into_inner();
+    response.region.with_context(|| format!("no Region: {:?}", response.header))
 }
 
 /// PD is killed between the reports of the two new Regions, or right after them.

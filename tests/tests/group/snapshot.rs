@@ -1,5 +1,5 @@
-//! A group that has lost its disks is started again from a snapshot. Real stores go on with it. The simulator starts
-//! from a dump.
+//! A group that has lost its disks is started again from a snapshot. Real stores go on with it. The simulator
+//! starts from a dump.
 
 use std::path::Path;
 use std::process::Output;
@@ -48,7 +48,7 @@ async fn a_lost_group_goes_on_from_a_snapshot() -> Result<()> {
         http::send(Method::POST, &reset, &json!({"tso": ahead.to_string()}).to_string()).await?;
     ensure!(status.is_success(), "{status} {}", String::from_utf8_lossy(&body));
 
-    let saved = cluster.folder().join("saved");
+    let saved = cluster.directory().join("saved");
     let path = saved.to_str().context("a path")?;
     let done = pd_ctl(&url, &["snapshot", "save", path])?;
     ensure!(done.status.success(), "{}", printed(&done));
@@ -127,7 +127,7 @@ async fn a_lost_group_goes_on_from_a_snapshot() -> Result<()> {
 async fn a_second_restore_of_one_snapshot_repeats_no_id_and_no_revision() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 1)).await?;
     let (url, data) = (cluster.members()[0].client_url(), cluster.members()[0].data().to_path_buf());
-    let saved = cluster.folder().join("saved");
+    let saved = cluster.directory().join("saved");
     let (file, directory) = (saved.to_str().context("a path")?, data.to_str().context("a path")?);
     let done = pd_ctl(&url, &["snapshot", "save", file])?;
     ensure!(done.status.success(), "{}", printed(&done));
@@ -162,7 +162,7 @@ fn damaged_files_are_refused(cluster: &mut Cluster, saved: &Path, data: &Path) -
     let whole = std::fs::read(saved)?;
     let mut changed = whole.clone();
     changed[whole.len() / 2] ^= 1;
-    let damaged = cluster.folder().join("damaged");
+    let damaged = cluster.directory().join("damaged");
     let words = |word| ["snapshot", word, damaged.to_str().unwrap_or_default()].map(str::to_owned);
     for (bytes, why) in [(&whole[..whole.len() / 2], "it was cut"), (&changed[..], "it is damaged")] {
         std::fs::write(&damaged, bytes)?;
@@ -189,7 +189,7 @@ fn damaged_files_are_refused(cluster: &mut Cluster, saved: &Path, data: &Path) -
         "{}",
         member.process().log_tail()
     );
-    ensure!(std::fs::read_dir(data)?.count() == 1, "a refused start has written to the folder");
+    ensure!(std::fs::read_dir(data)?.count() == 1, "a refused start has written to the directory");
     std::fs::remove_dir_all(data)?;
     Ok(())
 }
@@ -220,21 +220,21 @@ async fn the_simulator_starts_from_a_dump_with_its_rules_and_settings() -> Resul
         http::by_leader(Method::POST, &format!("{url}/pd/api/v1/config/rules"), &rules.to_string()).await?;
     ensure!(status.is_success(), "{status} {said}");
 
-    let folder = cluster.folder().join("dump");
-    let words = ["snapshot", "dump", folder.to_str().context("a path")?];
+    let directory = cluster.directory().join("dump");
+    let words = ["snapshot", "dump", directory.to_str().context("a path")?];
     done(&words)?;
     ensure!(printed(&pd_ctl(&url, &words)?).contains("exists already"));
 
-    let mut scenario = Scenario::read(&simulator::folder().join("live.toml"))?;
+    let mut scenario = Scenario::read(&simulator::directory().join("live.toml"))?;
     scenario.pass.within_s = 60;
-    let halted = play(&scenario, 7, Some(&folder))?;
+    let halted = play(&scenario, 7, Some(&directory))?;
     ensure!(
         halted.operators == 0 && halted.problems == ["1 Regions do not satisfy their rules"],
         "{:?}",
         halted.problems
     );
     scenario.config = toml::from_str("halt-scheduling = false")?;
-    let resumed = play(&scenario, 7, Some(&folder))?;
+    let resumed = play(&scenario, 7, Some(&directory))?;
     ensure!(
         resumed.operators > 0 && resumed.replicas == 0 && resumed.problems.is_empty(),
         "{:?}",

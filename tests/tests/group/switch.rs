@@ -1,4 +1,5 @@
-//! Replaces the members of a tikv/pd in place and hands the cluster back. The old group is the one of `tests::tikv_pd`.
+//! Replaces the members of a tikv/pd in place and hands the cluster back. The old group is the one of
+//! `tests::tikv_pd`.
 
 use anyhow::Result;
 

@@ -1,5 +1,5 @@
-//! Habits of tikv/pd's operators: their configuration files, command lines and data directories. If PD rejects something,
-//! the test follows its advice until the problem is solved.
+//! Habits of tikv/pd's operators: their configuration files, command lines and data directories. If PD
+//! rejects something, the test follows its advice until the problem is solved.
 
 use std::io::Read;
 use std::path::Path;
@@ -16,22 +16,22 @@ use testkit::cluster::{Process, Start, TIMEOUT, binaries, eventually, http, port
 struct Pd {
     process: Process,
     url: String,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Pd {
     fn new(arguments: &[&str]) -> Result<Pd> {
-        let folder = tempfile::tempdir()?;
+        let directory = tempfile::tempdir()?;
         let (client, peer) = (ports::free()?, ports::free()?);
         let url = format!("http://127.0.0.1:{client}");
         let listens = ["--client-urls", &url, "--peer-urls", &format!("http://127.0.0.1:{peer}")];
         let start = Start {
             program: binaries::pd_server()?,
             arguments: listens.iter().chain(arguments).map(ToString::to_string).collect(),
-            log: folder.path().join("output"),
-            folder: folder.path().to_path_buf(),
+            log: directory.path().join("output"),
+            directory: directory.path().to_path_buf(),
         };
-        Ok(Pd { process: Process::new("pd", start), url, folder })
+        Ok(Pd { process: Process::new("pd", start), url, directory })
     }
 
     /// Starts the member and waits until it is the leader.
@@ -68,8 +68,8 @@ impl Pd {
     }
 
     fn write(&self, name: &str, text: &str) -> Result<()> {
-        let path = self.folder.path().join(name);
-        std::fs::create_dir_all(path.parent().context("a folder")?)?;
+        let path = self.directory.path().join(name);
+        std::fs::create_dir_all(path.parent().context("a directory")?)?;
         Ok(std::fs::write(path, text)?)
     }
 
@@ -117,7 +117,7 @@ async fn settings_without_effect_are_reported_until_they_are_reset() -> Result<(
     let settings = ["adjacent-region 1", "prefer-leader"];
     let names = |text: &str| settings.iter().all(|setting| text.contains(setting));
     let mut check = Command::new(binaries::pd_server()?);
-    let check = check.args(["--config", "pd.toml", "--config-check"]).current_dir(&pd.folder).output()?;
+    let check = check.args(["--config", "pd.toml", "--config-check"]).current_dir(&pd.directory).output()?;
     let said = String::from_utf8_lossy(&check.stdout).into_owned();
     ensure!(
         check.status.success() && names(&said) && said.contains("dashboard.internal-proxy = true"),
@@ -145,9 +145,10 @@ async fn an_old_template_from_a_windows_editor_starts_a_member() -> Result<()> {
                     cacert-path = \"\"\r\ncert-allowed-cn = [\"example.com\"]\r\n[log]\r\nlevel = \"INFO\"\r\n\
                     [log.file]\r\nfilename = \"logs/pd.log\"\r\nlog-rotate = true\r\nmax-size = 1\r\n[label-property]\r\n";
     let bytes: Vec<u8> = template.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    std::fs::write(pd.folder.path().join("pd.toml"), bytes)?;
+    std::fs::write(pd.directory.path().join("pd.toml"), bytes)?;
     pd.start().await?;
-    let log = std::fs::read_to_string(pd.folder.path().join("logs/pd.log")).context("the folder is made")?;
+    let log =
+        std::fs::read_to_string(pd.directory.path().join("logs/pd.log")).context("the directory is made")?;
     let reported: Vec<&str> = log.lines().filter(|line| line.contains("known, without effect")).collect();
     let settings = ["lease = 3", "namespace-classifier = ", "log.file.log-rotate = true"];
     ensure!(
@@ -188,15 +189,15 @@ async fn the_cluster_of_a_tikv_pd_is_taken_over() -> Result<()> {
     let packed = include_bytes!("../../../pd-server/member/src/migration/inheritance/member-snap-db.gz");
     flate2::read::GzDecoder::new(&packed[..]).read_to_end(&mut database)?;
     let address = ports::move_store(&mut database, "127.0.0.1:20160")?;
-    let old = pd.folder.path().join("old/member/snap");
+    let old = pd.directory.path().join("old/member/snap");
     std::fs::create_dir_all(&old)?;
     std::fs::write(old.join("db"), &database)?;
 
     let said = pd.refuses()?;
     let advice = "start this member with an empty --data-dir and --take-over old";
     ensure!(said.contains(advice) && said.contains("would create a new cluster"), "{said}");
-    ensure!(std::fs::read_dir(pd.folder.path().join("old"))?.count() <= 2, "the folder was written to");
-    *pd.arguments().last_mut().context("a folder")? = "new".into();
+    ensure!(std::fs::read_dir(pd.directory.path().join("old"))?.count() <= 2, "the directory was written to");
+    *pd.arguments().last_mut().context("a directory")? = "new".into();
     pd.arguments().extend(["--take-over".into(), "old".into()]);
     // The flag may stay in the command line for later starts.
     for _ in 0..2 {
@@ -209,8 +210,8 @@ async fn the_cluster_of_a_tikv_pd_is_taken_over() -> Result<()> {
         );
         ensure!(client.get_store(4).await?.0.address == address, "its stores are known");
         ensure!(client.alloc_id().await? > 105_000, "ids go on behind the old ones");
-        // The old cluster's timestamps were in the year 2100. New ones continue from there, and the health status shows
-        // until when they are ahead.
+        // The old cluster's timestamps were in the year 2100. New ones continue from there, and the health
+        // status shows until when they are ahead.
         ensure!(client.get_timestamp().await?.physical_ms >= 4_102_444_800_000, "timestamps went back");
         let ahead = pd.check("TIMESTAMPS_AHEAD").await?.context("the status tells")?;
         ensure!(
@@ -221,7 +222,7 @@ async fn the_cluster_of_a_tikv_pd_is_taken_over() -> Result<()> {
         ensure!(config["max-replicas"] == 5, "{config}");
         pd.stop()?;
     }
-    ensure!(std::fs::read(old.join("db"))? == database, "the old folder was changed");
+    ensure!(std::fs::read(old.join("db"))? == database, "the old directory was changed");
     Ok(())
 }
 
@@ -233,10 +234,10 @@ async fn a_member_alone_asks_only_about_a_clock_that_contradicts_its_files() -> 
     // As if the member had stopped on Friday: all its files are three days old.
     let day = std::time::Duration::from_secs(24 * 60 * 60);
     let now = std::time::SystemTime::now();
-    date(&pd.folder.path().join("data"), now - 3 * day)?;
+    date(&pd.directory.path().join("data"), now - 3 * day)?;
     pd.start().await?;
     pd.stop()?;
-    date(&pd.folder.path().join("data"), now + 3 * day)?;
+    date(&pd.directory.path().join("data"), now + 3 * day)?;
     let said = pd.refuses()?;
     ensure!(said.contains("ahead of the wall clock") && said.contains("--accept-clock"), "{said}");
     pd.arguments().push("--accept-clock".into());
@@ -248,8 +249,8 @@ async fn a_member_alone_asks_only_about_a_clock_that_contradicts_its_files() -> 
 }
 
 /// Sets the modification time of all files in a directory.
-fn date(folder: &Path, time: std::time::SystemTime) -> Result<()> {
-    for entry in std::fs::read_dir(folder)? {
+fn date(directory: &Path, time: std::time::SystemTime) -> Result<()> {
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
             date(&path, time)?;

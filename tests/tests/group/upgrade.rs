@@ -1,7 +1,7 @@
 //! Groups in which members of a released version run together with members of this build.
 //!
-//! The tests need the released `pd-server` and `store` in the directory that the environment variable `OLD_PROGRAMS`
-//! names, so they are ignored unless you ask for them.
+//! The tests need the released `pd-server` and `store` in the directory that the environment variable
+//! `OLD_PROGRAMS` names, so they are ignored unless you ask for them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -41,7 +41,8 @@ fn released(program: &str) -> Result<PathBuf> {
 /// Starts three members and `stores` stores, all of the released version.
 async fn start_released(stores: usize) -> Result<Cluster> {
     let (pd_server, store) = (released("pd-server")?, released("store")?);
-    // Versions that ignore this setting then have shorter timeouts than this build, and find its stored promise after a rollback.
+    // Versions that ignore this setting then have shorter timeouts than this build, and find its stored
+    // promise after a rollback.
     let pd_toml = "election-interval = \"1s\"\n".into();
     let mut cluster = Cluster::prepare(Setup { pd_toml, ..Setup::of_a_test(3, stores) })?;
     for member in 0..3 {
@@ -90,11 +91,11 @@ async fn transfer_leadership(cluster: &Cluster, member: usize) -> Result<()> {
 
 /// A client that writes one new key after another to PD, through each member in turn.
 ///
-/// A member that stops closes its connections, and a leader that steps down responds with `UNAVAILABLE` to the writes
-/// that it has not committed. So single attempts do fail during an upgrade. The client then repeats the write at the
-/// next member, as TiDB does, and the test only prints how often that happened. The same holds for an attempt without a
-/// response in 10 s. **A write has failed** if it gets any other error, if no attempt succeeds within [`TIMEOUT`], or if
-/// a member later lacks it although it was acknowledged.
+/// A member that stops closes its connections, and a leader that steps down responds with `UNAVAILABLE` to
+/// the writes that it has not committed. So single attempts do fail during an upgrade. The client then
+/// repeats the write at the next member, as TiDB does, and the test only prints how often that happened. The
+/// same holds for an attempt without a response in 10 s. **A write has failed** if it gets any other error,
+/// if no attempt succeeds within [`TIMEOUT`], or if a member later lacks it although it was acknowledged.
 struct KeyWriter {
     task: JoinHandle<Result<()>>,
     state: Arc<WriterState>,
@@ -158,8 +159,8 @@ impl KeyWriter {
     }
 }
 
-/// Checks that the own state of each member has the first `acknowledged` keys of the [`KeyWriter`], and that all members
-/// have applied the log alike up to a recent revision.
+/// Checks that the own state of each member has the first `acknowledged` keys of the [`KeyWriter`], and that
+/// all members have applied the log alike up to a recent revision.
 async fn check_members(endpoints: &[String], acknowledged: usize) -> Result<()> {
     let revision = eventually("the newest revision", TIMEOUT, async || {
         EtcdClient::connect(&endpoints[0]).await?.revision().await
@@ -191,7 +192,8 @@ struct Load {
     keys: KeyWriter,
     /// These fail if a timestamp falls, if a timestamp or an ID repeats, or if `pd-client` returns an error.
     timestamps: TimestampClients,
-    /// These write to the stores and repeat after any error, so they only show that no acknowledged value is lost.
+    /// These write to the stores and repeat after any error, so they only show that no acknowledged value is
+    /// lost.
     values: Writers,
 }
 
@@ -230,7 +232,8 @@ async fn a_released_group_is_upgraded_one_member_at_a_time_under_load() -> Resul
     cluster.wait_for_voters(3).await?;
     let endpoints = cluster.endpoints();
 
-    // After a removal, the handshake of an upgraded member has a field that the released version does not know.
+    // After a removal, the handshake of an upgraded member has a field that the released version does not
+    // know.
     let (voters, leaver) = (["pd-1", "pd-2", "pd-3"], join_released(&mut cluster, "pd-4")?);
     group_is(&cluster, &voters, &["pd-4"]).await?;
     cluster.member(leaver).kill()?;
@@ -265,7 +268,8 @@ async fn a_released_group_is_upgraded_one_member_at_a_time_under_load() -> Resul
     cluster.passed()
 }
 
-/// Only the member that was away needs this build. The members that joined meanwhile still run the released version.
+/// Only the member that was away needs this build. The members that joined meanwhile still run the released
+/// version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the released programs in OLD_PROGRAMS"]
 async fn an_upgraded_member_accepts_released_members_that_joined_while_it_was_away() -> Result<()> {
@@ -274,7 +278,8 @@ async fn an_upgraded_member_accepts_released_members_that_joined_while_it_was_aw
     cluster.member(2).kill()?;
     let joined = [join_released(&mut cluster, "pd-4")?, join_released(&mut cluster, "pd-5")?];
     group_is(&cluster, &["pd-1", "pd-2", "pd-3", "pd-4", "pd-5"], &[]).await?;
-    // The two are promoted through a joint membership, which still needs a majority of the first three members.
+    // The two are promoted through a joint membership, which still needs a majority of the first three
+    // members.
     eventually("the end of the joint membership", TIMEOUT, async || {
         let logs = cluster.members().iter().map(|member| member.process().log_text());
         let logs = logs.collect::<Result<String>>()?;

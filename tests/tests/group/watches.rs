@@ -1,4 +1,5 @@
-//! A watch that requires a leader ends on a member that no longer gets the changes, so that its client moves on.
+//! A watch that requires a leader ends on a member that no longer gets the changes, so that its client moves
+//! on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -40,7 +41,8 @@ async fn ends_without_leader(mut responses: Streaming<WatchResponse>, limit: Dur
     Ok(())
 }
 
-/// Passes new connections on to `url` while `accepts` is set, like a firewall that keeps established ones. Returns its URL.
+/// Passes new connections on to `url` while `accepts` is set, like a firewall that keeps established ones.
+/// Returns its URL.
 async fn firewall(url: &str, accepts: Arc<AtomicBool>) -> Result<String> {
     let (listener, target) = (TcpListener::bind("127.0.0.1:0").await?, url.replace("http://", ""));
     let own_url = format!("http://{}", listener.local_addr()?);

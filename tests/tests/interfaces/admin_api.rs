@@ -1,4 +1,5 @@
-//! The admin API on the recorded cluster: the life cycle of a store, random requests, and long lists of Regions.
+//! The admin API on the recorded cluster: the life cycle of a store, random requests, and long lists of
+//! Regions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -227,8 +228,8 @@ async fn a_long_list_costs_no_memory() -> Result<()> {
     let (cluster, _feed) = with_first_region_in(60_000).await?;
     let member = &cluster.members()[0];
     let (base, process) = (member.client_url(), member.process());
-    // No list was requested before, because memory that the allocator keeps from an earlier list would hide the cost of
-    // this one.
+    // No list was requested before, because memory that the allocator keeps from an earlier list would hide
+    // the cost of this one.
     let before_kib = process.reset_peak_memory()?;
     ensure!(
         read_slowly(base.trim_start_matches("http://")).await? > 20 << 20,
@@ -244,9 +245,9 @@ async fn lists_of_many_pages_are_complete() -> Result<()> {
     let (cluster, _feed) = with_first_region_in(5_000).await?;
     let (base, total) = (cluster.members()[0].client_url(), 5_000 + 59);
     let list = async |path: &str| -> Result<Vec<u64>> {
-        let answer = http::get_json(&format!("{base}/pd/api/v1/regions{path}")).await?;
-        let listed = answer["regions"].as_array().context("regions")?;
-        ensure!(answer["count"] == listed.len(), "{path}: {} and {}", answer["count"], listed.len());
+        let response = http::get_json(&format!("{base}/pd/api/v1/regions{path}")).await?;
+        let listed = response["regions"].as_array().context("regions")?;
+        ensure!(response["count"] == listed.len(), "{path}: {} and {}", response["count"], listed.len());
         Ok(listed.iter().filter_map(|region| region["id"].as_u64()).collect())
     };
     let all = list("").await?;
@@ -276,7 +277,7 @@ async fn with_first_region_in(parts: u64) -> Result<(Cluster, Feed)> {
     // The stream stays open, as that of a store.
     let heartbeats = heartbeats.chain(tokio_stream::pending());
     let mut store = PdClient::connect(base.clone()).await?;
-    let _answers = store.region_heartbeat(heartbeats).await?;
+    let _responses = store.region_heartbeat(heartbeats).await?;
     eventually("all parts known", TIMEOUT, async || {
         let count = http::get_json(&format!("{base}/pd/api/v1/regions/count")).await?;
         ensure!(count["count"] == parts + 59, "{count}");
@@ -314,7 +315,8 @@ fn piece_of_first(n: u64, parts: u64, cluster_id: u64) -> RegionHeartbeatRequest
     }
 }
 
-/// Reads the list of all Regions slowly. A server that does not wait for its reader would keep the rest in memory.
+/// Reads the list of all Regions slowly. A server that does not wait for its reader would keep the rest in
+/// memory.
 async fn read_slowly(address: &str) -> Result<usize> {
     let mut socket = TcpStream::connect(address).await?;
     let request = format!("GET /pd/api/v1/regions HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");

@@ -1,5 +1,5 @@
-//! Any member answers like the leader: writes are visible at once, reads succeed although a leader stops, and all
-//! members refuse invalid requests with the same text.
+//! Any member responds like the leader: writes are visible at once, reads succeed although a leader stops,
+//! and all members refuse invalid requests with the same text.
 
 use anyhow::{Context, Result, bail, ensure};
 use hyper::{Method, Request};
@@ -42,7 +42,8 @@ async fn followers_forward_to_the_leader_and_serve_their_own_data_without_one() 
     eventually("a debug line", TIMEOUT, async || logs_debug(one)?.then_some(()).context("none yet")).await?;
     ensure!(!logs_debug(other)?, "the other follower changed its level, too");
 
-    // Without a leader, a member serves its own data, and rejects other requests in the format of their route.
+    // Without a leader, a member serves its own data, and rejects other requests in the format of their
+    // route.
     cluster.member(leader).kill()?;
     cluster.member(other).kill()?;
     for path in ["ping", "status", "version", "health"] {
@@ -111,10 +112,10 @@ async fn a_read_waits_for_the_next_leader_and_a_write_says_what_is_known() -> Re
         let leader = cluster.wait_for_pd_leader().await?;
         let url = cluster.members()[(leader + 1) % 3].client_url();
         cluster.member(leader).process().pause()?;
-        // Both requests go to the old leader, which is paused. If the election takes too long on a busy machine, the
-        // attempt is repeated.
+        // Both requests go to the old leader, which is paused. If the election takes too long on a busy
+        // machine, the attempt is repeated.
         let (read_url, write_url) = (format!("{url}{CONFIG}/schedule"), format!("{url}{CONFIG}"));
-        let (answer, written) = tokio::join!(
+        let (response, written) = tokio::join!(
             http::request(Method::GET, &read_url),
             http::send(Method::POST, &write_url, "{\"leader-schedule-limit\": 7}")
         );
@@ -124,7 +125,7 @@ async fn a_read_waits_for_the_next_leader_and_a_write_says_what_is_known() -> Re
         let reported = ["is not known", "finds no leader", "redirect failed"];
         let is_reported = reported.iter().any(|words| text.contains(words));
         ensure!(status.is_success() || status == 503 && is_reported, "the write: {status} {text}");
-        let (status, text) = answer?;
+        let (status, text) = response?;
         let text = String::from_utf8_lossy(&text);
         let is_reported = reported.iter().any(|words| text.contains(words));
         ensure!(status.is_success() || status == 503 && is_reported, "the read: {status} {text}");
@@ -133,7 +134,7 @@ async fn a_read_waits_for_the_next_leader_and_a_write_says_what_is_known() -> Re
             break;
         }
     }
-    ensure!(read.context("no read was answered by the next leader")?.is_object(), "the section");
+    ensure!(read.context("no read was served by the next leader")?.is_object(), "the section");
 
     // Leadership is transferred through a third member, which may see the change before the response arrives.
     for _ in 0..STOPS_MAX {
@@ -144,8 +145,8 @@ async fn a_read_waits_for_the_next_leader_and_a_write_says_what_is_known() -> Re
             let url = format!("{url}/pd/api/v1/leader/transfer/{transferee}");
             let (status, text) = http::request(Method::POST, &url).await?;
             let text = String::from_utf8_lossy(&text).into_owned();
-            // The request is repeated while the transferee lags behind. If the member did not wait for the leader's
-            // answer, the check below fails.
+            // The request is repeated while the transferee lags behind. If the member did not wait for the
+            // leader's respond, the check below fails.
             ensure!(status.is_success() || text.contains("before it responded"), "{status} {text}");
             Ok(text)
         });
@@ -203,9 +204,9 @@ async fn post_chunked(url: &str, chunks: &[&[u8]], ends: bool) -> Result<(String
         socket.write_all(b"\r\n").await?;
     }
     socket.write_all(if ends { b"0\r\n\r\n" } else { b"zz\r\n\r\n" }).await?;
-    let mut answer = Vec::new();
-    timeout(TIMEOUT, socket.read_to_end(&mut answer)).await??;
-    let answer = String::from_utf8_lossy(&answer);
-    let Some((head, body)) = answer.split_once("\r\n\r\n") else { bail!("no answer: {answer:?}") };
+    let mut response = Vec::new();
+    timeout(TIMEOUT, socket.read_to_end(&mut response)).await??;
+    let response = String::from_utf8_lossy(&response);
+    let Some((head, body)) = response.split_once("\r\n\r\n") else { bail!("no response: {response:?}") };
     Ok((head.lines().next().unwrap_or_default().to_owned(), body.to_owned()))
 }

@@ -1,4 +1,5 @@
-//! Invalid gRPC requests. Each is rejected in the format that clients of its service expect, and changes nothing.
+//! Invalid gRPC requests. Each is rejected in the format that clients of its service expect, and changes
+//! nothing.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ const C: &str = "dDAwMDA3AAD9";
 /// A method, a request, and the parts that the text of [`outcome`] must contain.
 type Case = (&'static str, Value, &'static [&'static str]);
 
-/// Makes a call and describes its result: `status CODE: text`, `header TYPE: text`, or `ok` with the response.
+/// Makes a call and describes its result: `status CODE: text`, `header TYPE: text`, or `ok` with the
+/// response.
 async fn outcome(
     connection: &Connection,
     method: &str,
@@ -52,7 +54,7 @@ async fn outcome(
     let event =
         tokio::time::timeout(TIMEOUT, stream.next()).await.with_context(|| format!("{name} is silent"))?;
     let mut response = match event.context("no status")? {
-        StreamEvent::Answer(response) => to_json(&response)?,
+        StreamEvent::Response(response) => to_json(&response)?,
         StreamEvent::End(status) => {
             return Ok(format!("status {}: {}", code_name(status.code()), status.message()));
         }
@@ -90,17 +92,17 @@ async fn everything(connection: &Connection, id: u64) -> Result<Vec<Value>> {
         ("meta_storagepb.MetaStorage/Get", json!({"key": "AA==", "range_end": "AA=="})),
     ] {
         request["header"] = header.clone();
-        let mut answer = connection.ask_json(name, &request).await?;
-        if let Some(stores) = answer["stores"].as_array_mut() {
+        let mut response = connection.ask_json(name, &request).await?;
+        if let Some(stores) = response["stores"].as_array_mut() {
             stores.sort_by_key(|store| store["id"].to_string());
         }
         // PD raises the bound of timestamps all the time, and with it the revision.
-        answer["header"] = Value::Null;
-        if let Some(kvs) = answer["kvs"].as_array_mut() {
+        response["header"] = Value::Null;
+        if let Some(kvs) = response["kvs"].as_array_mut() {
             let clock = |kv: &Value| kv["key"].as_str().is_some_and(|key| key.contains("dGltZXN0YW1w"));
-            // Leases end, and take their keys along. The list of the served calls came from one request to each, which left
-            // some leases.
-            // The leader records events, load and the growth of stores by itself.
+            // Leases end, and take their keys along. The list of the served calls came from one request to
+            // each, which left some leases. The leader records events, load and the growth of stores by
+            // itself.
             let prefixes = ["lease/", "health/event", "health/heat/", "health/growth"].map(|name| {
                 // Three bytes at a time have their own base64 digits.
                 let prefix = format!("/pd/{id}/{name}");
@@ -111,9 +113,9 @@ async fn everything(connection: &Connection, id: u64) -> Result<Vec<Value>> {
                     || kv["lease"].as_str().is_some_and(|lease| lease != "0")
             };
             kvs.retain(|kv| !clock(kv) && !passes(kv));
-            answer["count"] = Value::Null;
+            response["count"] = Value::Null;
         }
-        all.push(answer);
+        all.push(response);
     }
     Ok(all)
 }
@@ -240,15 +242,15 @@ async fn streams_check_the_cluster_id_of_every_message(connection: &Connection, 
                 stream.send(message(id)?).await?;
             }
             stream.send(message(wrong)?).await?;
-            let mut answers = 0;
+            let mut responses = 0;
             let status = loop {
                 match tokio::time::timeout(TIMEOUT, stream.next()).await.context(name)? {
-                    Some(StreamEvent::Answer(_)) => answers += 1,
+                    Some(StreamEvent::Response(_)) => responses += 1,
                     Some(StreamEvent::End(status)) => break status,
                     None => bail!("{name} ended without a status"),
                 }
             };
-            ensure!(answers <= rights, "{name} answers cluster {wrong}");
+            ensure!(responses <= rights, "{name} responds with cluster {wrong}");
             let text = format!("need {id} but got {wrong}");
             let refused = status.code() == Code::FailedPrecondition && status.message().contains(&text);
             ensure!(refused, "{name} for cluster {wrong} after {rights} right messages: {status:?}");
@@ -320,9 +322,9 @@ fn bytes_that_are_no_message_are_refused_by_every_call() -> Result<()> {
             .header("te", "trailers")
             .body(Full::new(Bytes::from(bytes)))?;
         let exchange = async {
-            let answer = client.request(request).await?;
-            let head = answer.headers().get("grpc-status").cloned();
-            let end = tokio::time::timeout(REST, answer.into_body().collect());
+            let response = client.request(request).await?;
+            let head = response.headers().get("grpc-status").cloned();
+            let end = tokio::time::timeout(REST, response.into_body().collect());
             let trailers = end.await.ok().and_then(Result::ok).and_then(|body| body.trailers().cloned());
             let tail = trailers.and_then(|trailers| trailers.get("grpc-status").cloned());
             Ok::<_, anyhow::Error>(
@@ -357,8 +359,8 @@ fn bytes_that_are_no_message_are_refused_by_every_call() -> Result<()> {
     server.passed()
 }
 
-/// A Region and two stores report the largest possible numbers. PD still repairs the Region like any other, and metrics
-/// and pages show it.
+/// A Region and two stores report the largest possible numbers. PD still repairs the Region like any other,
+/// and metrics and pages show it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_greatest_numbers_end_nothing() -> Result<()> {
     let server = Server::start("").await?;
@@ -421,11 +423,11 @@ async fn the_greatest_numbers_end_nothing() -> Result<()> {
     let repaired = async {
         loop {
             match stream.next().await.context("no end")? {
-                StreamEvent::Answer(answer) => {
-                    let answer = to_json(&answer)?;
-                    if answer["region_id"] == first && !answer["change_peer_v2"].is_null() {
+                StreamEvent::Response(response) => {
+                    let response = to_json(&response)?;
+                    if response["region_id"] == first && !response["change_peer_v2"].is_null() {
                         return anyhow::Ok(
-                            answer["change_peer_v2"]["changes"][0]["peer"]["store_id"].clone(),
+                            response["change_peer_v2"]["changes"][0]["peer"]["store_id"].clone(),
                         );
                     }
                 }

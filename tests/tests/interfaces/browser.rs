@@ -1,9 +1,9 @@
-//! The web page in a real browser, against a real cluster under load and against canned responses for states that this
-//! cluster never has. The tests themselves are in `tests/browser/*.mjs`. They request each fault with a line of output,
-//! and receive a line when it is done.
+//! The web page in a real browser, against a real cluster under load and against canned responses for states
+//! that this cluster never has. The tests themselves are in `tests/browser/*.mjs`. They request each fault
+//! with a line of output, and receive a line when it is done.
 //!
-//! Only these tests need Node, npm and Chromium. If one is missing, they are skipped with a message that names the
-//! package, unless `CI=true` makes them fail.
+//! Only these tests need Node, npm and Chromium. If one is missing, they are skipped with a message that
+//! names the package, unless `CI=true` makes them fail.
 
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -29,7 +29,8 @@ const STORES: usize = 4;
 /// 200 keys of 4 KiB make about 20 Regions.
 const PLAN: WritePlan = WritePlan { writers: 1, keys_each: 200, value_size: 4 << 10 };
 const WRITES: u64 = 250;
-/// Pause between writes once the data exists. The pages still show some load, and the browser gets enough CPU time.
+/// Pause between writes once the data exists. The pages still show some load, and the browser gets enough CPU
+/// time.
 const PAUSE: Duration = Duration::from_millis(500);
 /// An additional path of the dashboard, for a proxy.
 const PREFIX: &str = "/ops/pd";
@@ -40,7 +41,7 @@ const LIMIT: Duration = Duration::from_secs(40 * 60);
 
 /// Runs without a cluster, because tests that open dozens of pages need the whole machine.
 #[tokio::test]
-async fn the_page_with_canned_answers() -> Result<()> {
+async fn the_page_with_canned_responses() -> Result<()> {
     let Some(directory) = ready().await? else { return Ok(()) };
     run(script(&directory, "run.mjs")).await
 }

@@ -1,5 +1,5 @@
-//! The replicated configuration on real members. A change through any member is visible on all of them, is never lost
-//! and is never applied in part.
+//! The replicated configuration on real members. A change through any member is visible on all of them, is
+//! never lost and is never applied in part.
 
 use std::collections::BTreeMap;
 
@@ -156,9 +156,9 @@ async fn wrong_changes_change_nothing_and_say_why() -> Result<()> {
         ),
     ];
     for (path, body, status, words) in cases {
-        let (answered, _, text) = http::send(Method::POST, &format!("{url}{path}"), body).await?;
+        let (responded, _, text) = http::send(Method::POST, &format!("{url}{path}"), body).await?;
         let text = String::from_utf8_lossy(&text);
-        ensure!(answered.as_u16() == status && text.contains(words), "{path} {body}: {answered} {text}");
+        ensure!(responded.as_u16() == status && text.contains(words), "{path} {body}: {responded} {text}");
     }
     let after = http::get(&format!("{url}/pd/api/v1/config")).await?;
     ensure!(before == after, "something changed:\n{}", String::from_utf8_lossy(&after));
@@ -169,7 +169,8 @@ async fn wrong_changes_change_nothing_and_say_why() -> Result<()> {
 async fn the_planner_follows_and_what_is_temporary_ends() -> Result<()> {
     let server = Server::start("").await?;
     let url = server.client_url();
-    // Scheduling is switched off before the cluster is bootstrapped, as by a script that wants nothing to move.
+    // Scheduling is switched off before the cluster is bootstrapped, as by a script that wants nothing to
+    // move.
     updated(&url, &json!({"halt-scheduling": "true", "leader-schedule-limit": 0, "region-schedule-limit": 0, "replica-schedule-limit": 0})).await?;
     let wire = Wire::compiled()?;
     let cluster_id = server.cluster_id().await?;
@@ -183,8 +184,8 @@ async fn the_planner_follows_and_what_is_temporary_ends() -> Result<()> {
         "split_count": 1,
     });
     let granted = async || -> Result<usize> {
-        let answer = connection.ask_json("pdpb.PD/AskBatchSplit", &request).await?;
-        Ok(answer["ids"].as_array().map_or(0, Vec::len))
+        let response = connection.ask_json("pdpb.PD/AskBatchSplit", &request).await?;
+        Ok(response["ids"].as_array().map_or(0, Vec::len))
     };
     ensure!(granted().await? == 0, "a split was granted while halted");
     updated(&url, &json!({"halt-scheduling": false})).await?;
@@ -210,8 +211,8 @@ async fn the_planner_follows_and_what_is_temporary_ends() -> Result<()> {
     server.passed()
 }
 
-/// Free-text settings have size limits, so that they cannot fill the configuration. At these limits, all other changes
-/// still work: scheduling can be halted, and a new store can raise the cluster version.
+/// Free-text settings have size limits, so that they cannot fill the configuration. At these limits, all
+/// other changes still work: scheduling can be halted, and a new store can raise the cluster version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_configuration_stops_no_other_change() -> Result<()> {
     let server = Server::start("").await?;
@@ -254,7 +255,8 @@ async fn a_full_configuration_stops_no_other_change() -> Result<()> {
     let version = http::get_json(&format!("{url}/pd/api/v1/config/cluster-version")).await?;
     ensure!(version == "8.5.0", "{version}");
 
-    // Only existing stores can have limits. A cluster version above those of all stores would refuse every store.
+    // Only existing stores can have limits. A cluster version above those of all stores would refuse every
+    // store.
     let limits = |store: &str| json!({"store-limit": {store: {"add-peer": 3, "remove-peer": 3}}});
     let (status, text) = post("config/schedule", &limits("999")).await?;
     ensure!(status == StatusCode::BAD_REQUEST && text.contains("store 999 not found"), "{status} {text}");
@@ -285,7 +287,8 @@ async fn updated(url: &str, items: &Value) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a member itself has this value. The test uses the v2 API, because v1 returns the leader's configuration.
+/// Waits until a member itself has this value. The test uses the v2 API, because v1 returns the leader's
+/// configuration.
 async fn on_member(url: &str, item: &str, value: &Value) -> Result<()> {
     eventually(&format!("{item} = {value} on {url}"), TIMEOUT, async || {
         let shown = origin(url, item).await?["value"].clone();

@@ -1,5 +1,5 @@
-//! The dashboard on real members. Each member shows the leader's view, pages survive a change of leader, and errors in
-//! the dashboard affect nothing else.
+//! The dashboard on real members. Each member shows the leader's view, pages survive a change of leader, and
+//! errors in the dashboard affect nothing else.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -122,7 +122,7 @@ async fn a_panic_in_each_route_leaves_timestamps_alone() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_answer_of_the_v2_api_has_its_headers_and_errors_are_json() -> Result<()> {
+async fn every_response_of_the_v2_api_has_its_headers_and_errors_are_json() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(1, 0))?;
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
@@ -131,8 +131,8 @@ async fn every_answer_of_the_v2_api_has_its_headers_and_errors_are_json() -> Res
     routes.extend([(Method::GET, "/pd/api/v2/nothing"), (Method::GET, "/pd//api/v2//health")]);
     routes.extend([(Method::POST, "/pd/api/v2/health"), (Method::DELETE, "/pd/api/v2/stores")]);
     for (method, path) in routes.iter().filter(|(_, path)| !path.contains("stream")) {
-        let answer = http::whole(method.clone(), &format!("{url}{path}"), "").await?;
-        let (status, headers, body) = (answer.status(), answer.headers(), answer.body());
+        let response = http::whole(method.clone(), &format!("{url}{path}"), "").await?;
+        let (status, headers, body) = (response.status(), response.headers(), response.body());
         for (name, value) in [("x-content-type-options", "nosniff"), ("cache-control", "no-store")] {
             ensure!(headers.get(name).is_some_and(|found| found == value), "{method} {path}: {headers:?}");
         }
@@ -216,17 +216,17 @@ async fn fifty_pages_and_two_hundred_calls_leave_timestamps_going() -> Result<()
     let pages = Pages::open(&url, 50, 200).await?;
     let count = pages.count.clone();
     eventually("pages are shown for a while", TIMEOUT, async || {
-        let (events, answered) = (count.events.load(Relaxed), count.answered.load(Relaxed));
-        ensure!(events >= 50 * 5 * 3 && answered >= 600, "{events} events, {answered} answers");
+        let (events, responded) = (count.events.load(Relaxed), count.responded.load(Relaxed));
+        ensure!(events >= 50 * 5 * 3 && responded >= 600, "{events} events, {responded} responses");
         Ok(())
     })
     .await?;
     taker.goes_on().await?;
     let count = pages.close().await?;
     println!(
-        "{} events, {} answers, {} told to come again, {} timestamps meanwhile",
+        "{} events, {} responses, {} told to come again, {} timestamps meanwhile",
         count.events.load(Relaxed),
-        count.answered.load(Relaxed),
+        count.responded.load(Relaxed),
         count.shed.load(Relaxed),
         taker.taken.load(Relaxed)
     );
@@ -288,7 +288,7 @@ async fn shown_by_a_follower(cluster: &Cluster, leader: usize, follower: usize) 
         Ok(stores)
     })
     .await?;
-    let members = eventually("all members answer", TIMEOUT, async || {
+    let members = eventually("all members respond", TIMEOUT, async || {
         let members = http::get_json(&format!("{url}/pd/api/v2/members")).await?;
         let rows = members["rows"].as_array().context("no rows")?;
         let healthy = rows.iter().filter(|row| row["healthy"] == true && row["applied"].as_u64() > Some(0));

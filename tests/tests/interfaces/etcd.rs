@@ -1,5 +1,5 @@
-//! Clients that use PD as an etcd, while the leader is killed: sessions, elections and watches. They know one member only.
-//! Also etcd's own tool, `etcdctl`, from the Debian package etcd-client.
+//! Clients that use PD as an etcd, while the leader is killed: sessions, elections and watches. They know one
+//! member only. Also etcd's own tool, `etcdctl`, from the Debian package etcd-client.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -22,7 +22,7 @@ use proto::mvccpb::Event;
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ResignRequest};
 use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually};
-use testkit::etcd::{self, Answer, EtcdClient, History, Operation, Random, Recorder, Watched};
+use testkit::etcd::{self, EtcdClient, History, Operation, Random, Recorder, Reply, Watched};
 use testkit::external;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
@@ -38,20 +38,20 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const CANDIDATES: usize = 4;
 
 /// Repeats an operation until it is done. Meanwhile, there may be no leader.
-async fn done(client: &EtcdClient, operation: Operation) -> Answer {
+async fn done(client: &EtcdClient, operation: Operation) -> Reply {
     loop {
         match client.execute(operation.clone()).await {
-            Answer::Refused(tonic::Code::Unavailable | tonic::Code::Cancelled | tonic::Code::Unknown, _) => {
+            Reply::Refused(tonic::Code::Unavailable | tonic::Code::Cancelled | tonic::Code::Unknown, _) => {
                 sleep(RETRY_PAUSE).await;
             }
-            answer => return answer,
+            response => return response,
         }
     }
 }
 
 async fn grant(client: &EtcdClient) -> Result<i64> {
     match done(client, Operation::Grant(LeaseGrantRequest { ttl: TTL_S, id: 0 })).await {
-        Answer::Grant(granted) => Ok(granted.id),
+        Reply::Grant(granted) => Ok(granted.id),
         other => bail!("{other:?}"),
     }
 }
@@ -70,7 +70,7 @@ fn keep_alive(client: &EtcdClient, id: i64) -> JoinSet<()> {
 async fn count(client: &EtcdClient, key: &str) -> Result<i64> {
     let range = RangeRequest { key: key.to_owned().into(), ..Default::default() };
     match done(client, Operation::Range(range)).await {
-        Answer::Range(found) => Ok(found.count),
+        Reply::Range(found) => Ok(found.count),
         other => bail!("{other:?}"),
     }
 }
@@ -94,8 +94,8 @@ async fn a_session_survives_the_leader_and_ends_with_its_client() -> Result<()> 
     let (kept, left) = (grant(&clients[0]).await?, grant(&clients[0]).await?);
     for (key, lease) in [("/kept", kept), ("/left", left)] {
         let put = PutRequest { key: key.into(), lease, ..Default::default() };
-        let answer = done(&clients[0], Operation::Put(put)).await;
-        ensure!(matches!(answer, Answer::Put(_)), "{answer:?}");
+        let response = done(&clients[0], Operation::Put(put)).await;
+        ensure!(matches!(response, Reply::Put(_)), "{response:?}");
     }
     // Each member renews it, because any of them may be killed.
     let renewals: Vec<_> = clients.iter().map(|client| keep_alive(client, kept)).collect();
@@ -231,13 +231,13 @@ fn watches(start_revision: i64) -> [WatchCreateRequest; 4] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_and_events_fit_one_history_while_leaders_are_killed() -> Result<()> {
+async fn responses_and_events_fit_one_history_while_leaders_are_killed() -> Result<()> {
     let seed = etcd::seed(1)?;
     let mut cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;
     let clients = clients(&cluster).await?;
     for lease in etcd::leases() {
         let granted = done(&clients[0], Operation::Grant(lease)).await;
-        ensure!(matches!(granted, Answer::Grant(_)), "{granted:?}");
+        ensure!(matches!(granted, Reply::Grant(_)), "{granted:?}");
     }
     let first = eventually("a revision", TIMEOUT, async || clients[0].revision().await).await? + 1;
     let (mut watching, mut watched) = (JoinSet::new(), Vec::new());
@@ -260,8 +260,8 @@ async fn answers_and_events_fit_one_history_while_leaders_are_killed() -> Result
         running.spawn(async move {
             while !is_over.load(Ordering::SeqCst) {
                 random.newest = recorder.newest().max(first);
-                let answer = recorder.execute(&client, random.key_operation()).await;
-                if matches!(answer, Answer::Refused(tonic::Code::Unavailable, _)) {
+                let response = recorder.execute(&client, random.key_operation()).await;
+                if matches!(response, Reply::Refused(tonic::Code::Unavailable, _)) {
                     // Pauses, because the check is stricter if fewer operations have an unknown outcome.
                     sleep(10 * RETRY_PAUSE).await;
                 }
@@ -275,8 +275,8 @@ async fn answers_and_events_fit_one_history_while_leaders_are_killed() -> Result
     // Written last, so that a watch of all keys shows when it has returned everything.
     let end = Operation::Put(PutRequest { key: "t/end".into(), ..Default::default() });
     let last = eventually("a last write", TIMEOUT, async || {
-        let mut answer = recorder.execute(&clients[0], end.clone()).await;
-        Ok(answer.header_mut().context("no answer")?.revision)
+        let mut response = recorder.execute(&clients[0], end.clone()).await;
+        Ok(response.header_mut().context("no response")?.revision)
     })
     .await?;
     let [.., all] = watches(first);
@@ -303,9 +303,10 @@ async fn answers_and_events_fit_one_history_while_leaders_are_killed() -> Result
     cluster.passed()
 }
 
-/// The follower is stopped while the leader changes something. It finds the read and the change together when it goes on.
+/// The follower is stopped while the leader changes something. It finds the read and the change together when
+/// it goes on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_lags_answers_reads_as_the_leader_would() -> Result<()> {
+async fn a_follower_that_lags_responds_to_reads_as_the_leader_would() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;
     let at = cluster.wait_for_pd_leader().await?;
     let clients = clients(&cluster).await?;
@@ -317,33 +318,33 @@ async fn a_follower_that_lags_answers_reads_as_the_leader_would() -> Result<()> 
             sleep(RETRY_PAUSE).await;
             process.resume()
         };
-        let (answer, resumed) = tokio::join!(done(follower, range), resume);
-        resumed.map(|()| answer)
+        let (response, resumed) = tokio::join!(done(follower, range), resume);
+        resumed.map(|()| response)
     };
     let own_id = MaintenanceClient::new(follower.channel.clone()).hash(HashRequest {}).await?.into_inner();
     let own_id = own_id.header.context("a header")?.member_id;
-    let (mut answered_itself, mut revision) = (0, 0);
-    while answered_itself < 5 {
+    let (mut responded_itself, mut revision) = (0, 0);
+    while responded_itself < 5 {
         process.pause()?;
-        let Answer::Put(put) =
+        let Reply::Put(put) =
             done(leader, Operation::Put(PutRequest { key: "k".into(), ..Default::default() })).await
         else {
             bail!("the put was refused")
         };
         revision = put.header.context("a header")?.revision;
-        let Answer::Range(found) = resume_and_read(0).await? else { bail!("the read was refused") };
+        let Reply::Range(found) = resume_and_read(0).await? else { bail!("the read was refused") };
         ensure!(
             found.kvs.iter().map(|kv| kv.mod_revision).eq([revision]),
             "{found:?} after revision {revision}"
         );
-        answered_itself += usize::from(found.header.context("a header")?.member_id == own_id);
+        responded_itself += usize::from(found.header.context("a header")?.member_id == own_id);
         ensure!(found.kvs[0].version < 200, "the follower forwards its reads");
     }
 
     process.pause()?;
     done(leader, Operation::Compact(CompactionRequest { revision, physical: false })).await;
-    let answer = resume_and_read(revision - 1).await?;
-    ensure!(matches!(answer, Answer::Refused(tonic::Code::OutOfRange, _)), "{answer:?}");
+    let response = resume_and_read(revision - 1).await?;
+    ensure!(matches!(response, Reply::Refused(tonic::Code::OutOfRange, _)), "{response:?}");
 
     // The calls are repeated, because the leader can change on a busy machine.
     let (auth, root) = (|| AuthClient::new(leader.channel.clone()), || "root".to_owned());
@@ -363,8 +364,8 @@ async fn a_follower_that_lags_answers_reads_as_the_leader_would() -> Result<()> 
         }
     })
     .await?;
-    let answer = resume_and_read(0).await?;
-    ensure!(matches!(answer, Answer::Refused(tonic::Code::PermissionDenied, _)), "{answer:?}");
+    let response = resume_and_read(0).await?;
+    ensure!(matches!(response, Reply::Refused(tonic::Code::PermissionDenied, _)), "{response:?}");
     cluster.passed()
 }
 
@@ -474,7 +475,7 @@ async fn members_with_the_same_history_have_the_same_hash() -> Result<()> {
     let clients = clients(&cluster).await?;
     let lease = grant(&clients[0]).await?;
     let revoked = done(&clients[1], Operation::Revoke(LeaseRevokeRequest { id: lease })).await;
-    ensure!(matches!(revoked, Answer::Revoke(_)), "{revoked:?}");
+    ensure!(matches!(revoked, Reply::Revoke(_)), "{revoked:?}");
     let revision = clients[2].put("/h", "1").await?;
     let mut hashes = Vec::new();
     for client in &clients {

@@ -1,8 +1,8 @@
-//! Thousands of random operations of etcd's API go to a real etcd and to PD. All responses and events must be the same, except
-//! for the differences in [`DIFFERENCES`]. `SEED=8` tries others.
+//! Thousands of random operations of etcd's API go to a real etcd and to PD. All responses and events must be
+//! the same, except for the differences in [`DIFFERENCES`]. `SEED=8` tries others.
 //!
-//! etcd's program comes from the Debian package etcd-server. Without it, the test is skipped with a message. With `CI=true`,
-//! it fails instead.
+//! etcd's program comes from the Debian package etcd-server. Without it, the test is skipped with a message.
+//! With `CI=true`, it fails instead.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,14 +13,14 @@ use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{HashKvRequest, PutRequest, ResponseHeader, WatchCreateRequest, WatchResponse};
 use proto::mvccpb::Event;
 use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually};
-use testkit::etcd::{self, Answer, EtcdClient, Operation, Random, RealEtcd, Revisions, Watched, WatchedKeys};
+use testkit::etcd::{self, EtcdClient, Operation, Random, RealEtcd, Reply, Revisions, Watched, WatchedKeys};
 use testkit::external;
 use tonic::Code;
 
 /// The same operations in each run.
 const SEED: u64 = 1;
-/// Number of operations. Two cores need about a minute for them. A slow machine ends after [`TIME`], but not before
-/// [`OPERATIONS_MIN`].
+/// Number of operations. Two cores need about a minute for them. A slow machine ends after [`TIME`], but not
+/// before [`OPERATIONS_MIN`].
 const OPERATIONS: usize = 4_400;
 const OPERATIONS_MIN: usize = 1_000;
 const TIME: Duration = Duration::from_secs(60);
@@ -33,10 +33,10 @@ const WATCHES_MAX: usize = 8;
 /// Written at the end, so that the watch on all keys shows that it has returned everything.
 const END: &str = "t/end";
 
-/// Decides whether an operation is answered differently on purpose.
-type DifferenceCheck = fn(&Operation, &Answer, &Answer) -> bool;
+/// Decides whether an operation is served differently on purpose.
+type DifferenceCheck = fn(&Operation, &Reply, &Reply) -> bool;
 
-/// Answers that differ on purpose, with the reason.
+/// Responses that differ on purpose, with the reason.
 const DIFFERENCES: &[(&str, DifferenceCheck)] = &[
     (
         "A put can keep the value of a key that does not exist, and name a lease that does not exist. PD refuses it because \
@@ -51,7 +51,7 @@ const DIFFERENCES: &[(&str, DifferenceCheck)] = &[
         "With a sort target and a limit, but without an order, etcd sorts only the first keys. PD sorts all keys and then \
          applies the limit.",
         |operation, etcd, pd| {
-            let (Operation::Range(range), Answer::Range(etcd), Answer::Range(pd)) = (operation, etcd, pd)
+            let (Operation::Range(range), Reply::Range(etcd), Reply::Range(pd)) = (operation, etcd, pd)
             else {
                 return false;
             };
@@ -63,8 +63,8 @@ const DIFFERENCES: &[(&str, DifferenceCheck)] = &[
     ),
 ];
 
-fn refused(code: Code, text: &str) -> Answer {
-    Answer::Refused(code, format!("etcdserver: {text}"))
+fn refused(code: Code, text: &str) -> Reply {
+    Reply::Refused(code, format!("etcdserver: {text}"))
 }
 
 /// Both servers, with the same content.
@@ -82,12 +82,13 @@ struct Pair {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_operations_are_answered_as_by_a_real_etcd() -> Result<()> {
+async fn random_operations_are_served_as_by_a_real_etcd() -> Result<()> {
     if !external::has(&["etcd", "--version"], "etcd-server")? {
         return Ok(());
     }
     let seed = etcd::seed(SEED)?;
-    // A member that stalls on a busy machine costs the leader its majority. Nobody knows the outcome of the operation then.
+    // A member that stalls on a busy machine costs the leader its majority. Nobody knows the outcome of the
+    // operation then.
     for _ in 0..RESTARTS_MAX {
         match compare(seed).await {
             Err(error) if format!("{error:#}").contains("PD: Refused(Unavailable") => println!("{error:#}"),
@@ -99,18 +100,19 @@ async fn random_operations_are_answered_as_by_a_real_etcd() -> Result<()> {
 
 /// Starts both servers, and sends them the operations of a seed.
 async fn compare(seed: u64) -> Result<()> {
-    // In memory, both servers answer several times as fast.
+    // In memory, both servers respond several times as fast.
     let memory = Path::new("/dev/shm");
-    let folder = tempfile::Builder::new().prefix("cluster-").tempdir_in(if memory.is_dir() {
+    let directory = tempfile::Builder::new().prefix("cluster-").tempdir_in(if memory.is_dir() {
         memory
     } else {
         Path::new("/tmp")
     })?;
-    let setup = Setup { folder: Some(folder.keep()), ..Setup::of_a_test(2, 0) };
+    let setup = Setup { directory: Some(directory.keep()), ..Setup::of_a_test(2, 0) };
     let mut cluster = Cluster::start(setup).await?;
-    // A follower answers reads and watches itself, and the leader answers the rest. So both are compared.
+    // A follower responds to reads and watches itself, and the leader responds to the rest. So both are
+    // compared.
     let follower = 1 - cluster.wait_for_pd_leader().await?;
-    let real = RealEtcd::start(cluster.folder()).await?;
+    let real = RealEtcd::start(cluster.directory()).await?;
     let mut pair = Pair::connect(&real.url, &cluster.endpoints()[follower], seed).await?;
     let begun = Instant::now();
     let mut done = 0;
@@ -173,10 +175,10 @@ impl Pair {
             self.revisions.note(etcd.revision, pd.revision);
         }
         self.random.newest = self.revisions.newest();
-        if let (Operation::Compact(compact), Answer::Compact(_)) = (&operation, &etcd) {
+        if let (Operation::Compact(compact), Reply::Compact(_)) = (&operation, &etcd) {
             self.random.compacted = compact.revision;
         }
-        let (etcd, pd) = (comparable(etcd), comparable(self.revisions.answer(pd)));
+        let (etcd, pd) = (comparable(etcd), comparable(self.revisions.respond(pd)));
         let is_known = DIFFERENCES.iter().any(|(_, is_known)| is_known(&operation, &etcd, &pd));
         ensure!(
             etcd == pd || is_known,
@@ -189,8 +191,8 @@ impl Pair {
     async fn watch(&mut self, mut asked: WatchCreateRequest) -> Result<()> {
         let (newest, compacted) = (self.revisions.newest(), self.random.compacted);
         if asked.start_revision > newest || asked.start_revision == compacted {
-            // PD's own writes take revisions, too, so a future one cannot be translated. And etcd has removed some of the
-            // events of the compacted revision.
+            // PD's own writes take revisions, too, so a future one cannot be translated. And etcd has removed
+            // some of the events of the compacted revision.
             asked.start_revision = 0;
         }
         self.wait_until_applied().await?;
@@ -198,15 +200,15 @@ impl Pair {
         let translated = WatchCreateRequest { start_revision: self.revisions.to_pd(start), ..asked.clone() };
         let etcd = self.watched_etcd.create(asked.clone()).await?;
         let pd = self.watched_pd.create(translated).await?;
-        self.same_answer(&etcd, &pd)?;
+        self.same_response(&etcd, &pd)?;
         if etcd.canceled {
             return Ok(());
         }
         let id = etcd.watch_id;
         if start != 0 && start < compacted {
-            let (etcd, pd) = (self.watched_etcd.answer().await?, self.watched_pd.answer().await?);
+            let (etcd, pd) = (self.watched_etcd.respond().await?, self.watched_pd.respond().await?);
             ensure!(etcd.canceled, "{etcd:?}");
-            return self.same_answer(&etcd, &pd);
+            return self.same_response(&etcd, &pd);
         }
         if start != 0 {
             self.opened_late = Some(Instant::now());
@@ -215,7 +217,8 @@ impl Pair {
         Ok(())
     }
 
-    /// Waits until the follower has applied all writes and compactions. As in etcd, a watch starts from what its member has.
+    /// Waits until the follower has applied all writes and compactions. As in etcd, a watch starts from what
+    /// its member has.
     async fn wait_until_applied(&self) -> Result<()> {
         let newest = self.revisions.to_pd(self.revisions.newest());
         let compacted = self.revisions.to_pd(self.random.compacted);
@@ -232,15 +235,15 @@ impl Pair {
         self.settle().await?;
         let Watched { id, .. } = self.open.remove(1);
         let (etcd, pd) = (self.watched_etcd.cancel(id).await?, self.watched_pd.cancel(id).await?);
-        self.same_answer(&etcd, &pd)
+        self.same_response(&etcd, &pd)
     }
 
-    /// Compares answers without events.
-    fn same_answer(&self, etcd: &WatchResponse, pd: &WatchResponse) -> Result<()> {
-        let shown = |answer: &WatchResponse, compact_revision| {
+    /// Compares responses without events.
+    fn same_response(&self, etcd: &WatchResponse, pd: &WatchResponse) -> Result<()> {
+        let shown = |response: &WatchResponse, compact_revision| {
             let reason =
-                if answer.compact_revision == 0 { answer.cancel_reason.clone() } else { String::new() };
-            (answer.watch_id, answer.created, answer.canceled, compact_revision, reason)
+                if response.compact_revision == 0 { response.cancel_reason.clone() } else { String::new() };
+            (response.watch_id, response.created, response.canceled, compact_revision, reason)
         };
         let translated = match pd.compact_revision {
             0 => 0,
@@ -289,24 +292,25 @@ impl Pair {
     }
 }
 
-/// Removes what must differ: IDs and terms in headers, the remaining time of a lease, and the order of lists without one.
-fn comparable(mut answer: Answer) -> Answer {
-    if let Some(header) = answer.header_mut() {
+/// Removes what must differ: IDs and terms in headers, the remaining time of a lease, and the order of lists
+/// without one.
+fn comparable(mut response: Reply) -> Reply {
+    if let Some(header) = response.header_mut() {
         *header = ResponseHeader { revision: header.revision, ..ResponseHeader::default() };
     }
-    match &mut answer {
-        Answer::TimeToLive(time) => {
+    match &mut response {
+        Reply::TimeToLive(time) => {
             time.ttl = time.ttl.min(1);
             time.keys.sort_unstable();
         }
-        Answer::Leases(leases) => leases.leases.sort_unstable_by_key(|lease| lease.id),
+        Reply::Leases(leases) => leases.leases.sort_unstable_by_key(|lease| lease.id),
         _ => {}
     }
-    answer
+    response
 }
 
 /// The first lines that differ.
-fn differing(etcd: &Answer, pd: &Answer) -> String {
+fn differing(etcd: &Reply, pd: &Reply) -> String {
     let (etcd, pd) = (format!("{etcd:#?}"), format!("{pd:#?}"));
     let lines = etcd.lines().zip(pd.lines()).filter(|(etcd, pd)| etcd != pd);
     lines.take(5).map(|(etcd, pd)| format!("etcd: {}  PD: {}\n", etcd.trim(), pd.trim())).collect()

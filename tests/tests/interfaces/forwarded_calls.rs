@@ -1,5 +1,5 @@
-//! Requests that a follower forwards to the leader because clients set `pd-forwarded-host`, and lookups of many Regions
-//! in one message. The responses must be the same as those of single requests to the leader.
+//! Requests that a follower forwards to the leader because clients set `pd-forwarded-host`, and lookups of
+//! many Regions in one message. The responses must be the same as those of single requests to the leader.
 
 use std::time::Duration;
 
@@ -28,12 +28,12 @@ const REGIONS: usize = 5;
 /// Clients must see the end of a stream at once, not only after their own timeout.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
 
-/// Requests that a client sends through a follower without reading the responses. Each response has half a MiB. Together
-/// they have several times the memory that the leader keeps for one connection.
+/// Requests that a client sends through a follower without reading the responses. Each response has half a
+/// MiB. Together they have several times the memory that the leader keeps for one connection.
 const UNREAD: usize = 128;
 
-/// A client that does not read its forwarded responses must not block other clients on the same follower, not even those
-/// that need memory for large responses.
+/// A client that does not read its forwarded responses must not block other clients on the same follower, not
+/// even those that need memory for large responses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_does_not_read_delays_no_other_forwarded_call() -> Result<()> {
     let cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;
@@ -78,8 +78,8 @@ async fn calls_reach_the_leader(cluster: &Cluster, leader: usize) -> Result<()> 
     let asked = async {
         for _ in 0..100 {
             let ask = to_forward(&leader_url, IsBootstrappedRequest { header: header() });
-            let answer = pd.is_bootstrapped(ask).await?.into_inner();
-            ensure!(answer.header.is_some_and(|header| header.error.is_none()) && !answer.bootstrapped);
+            let response = pd.is_bootstrapped(ask).await?.into_inner();
+            ensure!(response.header.is_some_and(|header| header.error.is_none()) && !response.bootstrapped);
             let scan = ScanRegionsRequest { header: header(), ..Default::default() };
             pd.scan_regions(to_forward(&leader_url, scan)).await?;
             let get = GetRequest { key: large.clone(), ..Default::default() };
@@ -96,7 +96,7 @@ async fn a_follower_passes_calls_on_and_many_regions_come_at_once() -> Result<()
     let mut cluster = Cluster::start(Setup::of_a_test(3, 3)).await?;
     let writers = Writers::start(&cluster.endpoints(), PLAN).await?;
     writers.go_on(WRITES).await?;
-    // No Region may change while answers are compared.
+    // No Region may change while responses are compared.
     writers.stop().await?;
     let (leader, _asks, mut timestamps) =
         under_one_leader(&cluster, async |leader| all_kinds_of_calls(&cluster, leader).await).await?;
@@ -108,7 +108,8 @@ async fn a_follower_passes_calls_on_and_many_regions_come_at_once() -> Result<()
     cluster.passed()
 }
 
-/// The leader's index, and a stream of timestamps that is forwarded to it. The stream ends when the sender is dropped.
+/// The leader's index, and a stream of timestamps that is forwarded to it. The stream ends when the sender is
+/// dropped.
 type Passed = (usize, Sender<TsoRequest>, Streaming<TsoResponse>);
 
 async fn all_kinds_of_calls(cluster: &Cluster, leader: usize) -> Result<Passed> {
@@ -165,40 +166,40 @@ async fn all_kinds_of_calls(cluster: &Cluster, leader: usize) -> Result<Passed> 
     };
     let stream =
         tokio_stream::iter([question.clone(), QueryRegionRequest { header: header(), ..Default::default() }]);
-    let mut answers = pd.query_region(to_forward(&leader_url, stream)).await?.into_inner();
-    let answer = answers.next().await.context("an answer")??;
-    let empty = answers.next().await.context("an answer to an empty question")??;
+    let mut responses = pd.query_region(to_forward(&leader_url, stream)).await?.into_inner();
+    let response = responses.next().await.context("a response")??;
+    let empty = responses.next().await.context("a response to an empty question")??;
     ensure!(empty.regions_by_id.is_empty() && empty.header.is_some(), "{empty:?}");
-    ensure!(answers.next().await.is_none(), "the stream ends when its client is done");
-    ensure!(answer.key_id_map.len() == keys.len(), "{answer:?}");
-    ensure!(!answer.regions_by_id.contains_key(&u64::MAX), "an unknown id is left out");
+    ensure!(responses.next().await.is_none(), "the stream ends when its client is done");
+    ensure!(response.key_id_map.len() == keys.len(), "{response:?}");
+    ensure!(!response.regions_by_id.contains_key(&u64::MAX), "an unknown id is left out");
     let mut led_otherwise = Vec::new();
     for (at, key) in keys.iter().enumerate() {
         let single = GetRegionRequest { header: header(), region_key: key.clone(), ..Default::default() };
         let here = pd.get_region(to_forward(&leader_url, single.clone())).await?.into_inner();
         let id = here.region.as_ref().map_or(0, |region| region.id);
-        ensure!(answer.key_id_map[at] == id, "key {at}: {} and {id}", answer.key_id_map[at]);
-        let batched = answer.regions_by_id.get(&id).context("the Region of a key")?;
+        ensure!(response.key_id_map[at] == id, "key {at}: {} and {id}", response.key_id_map[at]);
+        let batched = response.regions_by_id.get(&id).context("the Region of a key")?;
         ensure!(batched.region == here.region, "{batched:?}, {here:?}");
         if batched.leader != here.leader {
             led_otherwise.push(id);
         }
         let before = pd.get_prev_region(to_forward(&leader_url, single)).await?.into_inner();
         let before = before.region.map_or(0, |region| region.id);
-        ensure!(answer.prev_key_id_map[at] == before, "before key {at}: {}", answer.prev_key_id_map[at]);
+        ensure!(response.prev_key_id_map[at] == before, "before key {at}: {}", response.prev_key_id_map[at]);
     }
     let by_id = GetRegionByIdRequest { header: header(), region_id: ids[1], ..Default::default() };
     let by_id = pd.get_region_by_id(to_forward(&leader_url, by_id)).await?.into_inner();
-    ensure!(by_id.region == answer.regions_by_id[&ids[1]].region, "{by_id:?}");
+    ensure!(by_id.region == response.regions_by_id[&ids[1]].region, "{by_id:?}");
     // The leader of a Region may change between two lookups, so this waits until both agree.
     for region_id in led_otherwise {
         eventually("one leader, batched and single", TIMEOUT, async || {
             let mut pd = pd.clone();
             let batch = QueryRegionRequest { header: header(), ids: vec![region_id], ..Default::default() };
-            let mut answers =
+            let mut responses =
                 pd.query_region(to_forward(&leader_url, tokio_stream::iter([batch]))).await?.into_inner();
-            let answer = answers.next().await.context("an answer")??;
-            let batched = answer.regions_by_id.get(&region_id).context("the Region")?;
+            let response = responses.next().await.context("a response")??;
+            let batched = response.regions_by_id.get(&region_id).context("the Region")?;
             let single = GetRegionByIdRequest { header: header(), region_id, ..Default::default() };
             let single = pd.get_region_by_id(to_forward(&leader_url, single)).await?.into_inner();
             ensure!(batched.leader == single.leader, "{batched:?}, {single:?}");
@@ -227,8 +228,9 @@ async fn all_kinds_of_calls(cluster: &Cluster, leader: usize) -> Result<Passed> 
         header: Some(RequestHeader { cluster_id: 1, ..Default::default() }),
         ..question
     };
-    let mut answers = pd.query_region(to_forward(&leader_url, tokio_stream::iter([bad]))).await?.into_inner();
-    let refused = answers.next().await.context("an end")?.err().context("a refusal")?;
+    let mut responses =
+        pd.query_region(to_forward(&leader_url, tokio_stream::iter([bad]))).await?.into_inner();
+    let refused = responses.next().await.context("an end")?.err().context("a refusal")?;
     ensure!(refused.code() == Code::FailedPrecondition, "{refused:?}");
 
     // Keys can be written and watched through the follower. PD's own records cannot be written.

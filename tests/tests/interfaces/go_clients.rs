@@ -1,8 +1,8 @@
-//! The published Go clients without changes, with three PD members and three stores, while the PD leader is killed. The
-//! program in `tests/clients/go` runs the clients and reads commands line by line.
+//! The published Go clients without changes, with three PD members and three stores, while the PD leader is
+//! killed. The program in `tests/clients/go` runs the clients and reads commands line by line.
 //!
-//! Only this test needs Go. If it is missing, the tests are skipped with a message that names the package. With
-//! `CI=true`, they fail instead.
+//! Only this test needs Go. If it is missing, the tests are skipped with a message that names the package.
+//! With `CI=true`, they fail instead.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -28,7 +28,7 @@ struct Clients {
     commands: ChildStdin,
     outcomes: Lines<BufReader<ChildStdout>>,
     _program: Child,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Clients {
@@ -37,10 +37,11 @@ impl Clients {
         if !external::has(&["go", "version"], "golang-go")? {
             return Ok(None);
         }
-        let folder = tempfile::tempdir()?;
-        let program = folder.path().join("clients");
+        let directory = tempfile::tempdir()?;
+        let program = directory.path().join("clients");
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
-        // Tests build one after the other, because concurrent builds would each compile all packages for an empty cache.
+        // Tests build one after the other, because concurrent builds would each compile all packages for an
+        // empty cache.
         let one_build = std::fs::File::open(source.join("main.go"))?;
         one_build.lock()?;
         // An older Go downloads the version that `go.mod` requires.
@@ -65,7 +66,7 @@ impl Clients {
             .spawn()?;
         let commands = program.stdin.take().context("its input")?;
         let outcomes = BufReader::new(program.stdout.take().context("its output")?).lines();
-        let mut clients = Self { commands, outcomes, _program: program, _folder: folder };
+        let mut clients = Self { commands, outcomes, _program: program, _directory: directory };
         clients.outcome("connecting").await?;
         Ok(Some(clients))
     }
@@ -129,8 +130,8 @@ async fn go_clients_follow_the_leader_over_kills() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go_clients_connect_over_tls() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let files = Authority::new(folder.path(), "authority")?.issue("all", "all", VALID)?;
+    let directory = tempfile::tempdir()?;
+    let files = Authority::new(directory.path(), "authority")?.issue("all", "all", VALID)?;
     let mut cluster = cluster_with(3, 1, &sections(&files, ""))?;
     cluster.start_members()?;
     let options = Options { call_timeout: TIMEOUT, ..Options::default() };

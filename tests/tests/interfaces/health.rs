@@ -1,6 +1,6 @@
-//! The health status of a real group while a store is killed, then the leader, and then another member. The answers of
-//! `why` and the map must fit. In a second test, a store and then the leader are killed, and every answer of the new
-//! leader must still blame the dead store.
+//! The health status of a real group while a store is killed, then the leader, and then another member. The
+//! responses of `why` and the map must fit. In a second test, a store and then the leader are killed, and
+//! every response of the new leader must still blame the dead store.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -34,7 +34,7 @@ async fn the_health_status_follows_what_happens() -> Result<()> {
         .await?;
     }
     let follower = &urls[(leader(&cluster).await? + 1) % urls.len()];
-    what_a_follower_answers(follower).await?;
+    what_a_follower_returns(follower).await?;
     map_tiles_the_key_space(follower).await?;
 
     // After the death of a store, one check reports one cause, with the number of its Regions.
@@ -74,8 +74,8 @@ async fn the_health_status_follows_what_happens() -> Result<()> {
     is_ok_again(follower).await?;
     drop(writers.stop().await?);
 
-    // After the death of the leader there is no leader at first. Then a new leader collects heartbeats (`LEARNING`),
-    // and at last it reports only the dead member.
+    // After the death of the leader there is no leader at first. Then a new leader collects heartbeats
+    // (`LEARNING`), and at last it reports only the dead member.
     let leader = leader(&cluster).await?;
     let follower = &urls[(leader + 1) % urls.len()];
     let dead = cluster.members()[leader].name().to_owned();
@@ -116,15 +116,15 @@ async fn the_health_status_follows_what_happens() -> Result<()> {
     cluster.passed()
 }
 
-/// Longest time from the recorded last heartbeat to the death of the store. Heartbeats arrive every second, or later on
-/// a busy machine. PD does not record one that arrives less than 5 s after the recorded one.
+/// Longest time from the recorded last heartbeat to the death of the store. Heartbeats arrive every second,
+/// or later on a busy machine. PD does not record one that arrives less than 5 s after the recorded one.
 const RECORD_MS: u64 = 15_000;
-/// Longest time from the death of the store to the reported loss of replicas, if the last heartbeat arrives after the
-/// store's stream has ended. Other stores must first miss the replicas (5 s here), and then report it in their next
-/// heartbeat (every 5 s).
+/// Longest time from the death of the store to the reported loss of replicas, if the last heartbeat arrives
+/// after the store's stream has ended. Other stores must first miss the replicas (5 s here), and then report
+/// it in their next heartbeat (every 5 s).
 const MISSED_MS: u64 = 15_000;
-/// If two checks are further apart than `STOOD_STILL`, the machine stood still. Then the test ignores all answers for
-/// `HEARD_AGAIN`, until heartbeats have arrived again.
+/// If two checks are further apart than `STOOD_STILL`, the machine stood still. Then the test ignores all
+/// responses for `HEARD_AGAIN`, until heartbeats have arrived again.
 const STOOD_STILL: Duration = Duration::from_secs(2);
 const HEARD_AGAIN: Duration = Duration::from_secs(10);
 /// The test checks at least this many responses of the new leader.
@@ -158,7 +158,7 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
     let others: Vec<&String> =
         urls.iter().enumerate().filter(|(n, _)| *n != leader).map(|(_, url)| url).collect();
     cluster.member(leader).kill()?;
-    // Every single answer must be correct. The test does not wait until a wrong answer becomes right.
+    // Every single response must be correct. The test does not wait until a wrong response becomes right.
     let (mut term, mut permille, mut checked, mut lies) = (Value::Null, 0, 0, Vec::new());
     let (mut looked, mut stood_still) = (Instant::now(), None::<Instant>);
     eventually("the new leader knows all Regions and living stores", SETTLED, async || {
@@ -201,11 +201,12 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
         }
         let health = health(others[0]).await?;
         let count = checks(&health).find(|check| check["code"] == "REGION_SHORT").map(|c| c["count"].clone());
-        // `LEARNING` lasts for 90 s, because the dead store never reports. The survey's own tests cover its end.
+        // `LEARNING` lasts for 90 s, because the dead store never reports. The survey's own tests cover its
+        // end.
         ensure!(health["by_leader"] == true && health["heard"]["stores"] == 3, "{health}");
         ensure!(checked >= RESPONSES_MIN, "only {checked} responses were checked");
-        // The number can differ from the one before, because the new leader removes learners that unfinished moves had
-        // put on the store.
+        // The number can differ from the one before, because the new leader removes learners that unfinished
+        // moves had put on the store.
         let held = held_on(&cluster, lost).await?;
         ensure!(count == Some(held.into()), "{held} are on it: {health}");
         ensure!(health["heard"]["regions_permille"] == 1000, "whoever is silent: {health}");
@@ -214,8 +215,8 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
     .await?;
     ensure!(lies.is_empty(), "{lies:#?}");
 
-    // All APIs must report the same time of the store's last heartbeat. A busy machine can delay an update, so the test
-    // retries.
+    // All APIs must report the same time of the store's last heartbeat. A busy machine can delay an update,
+    // so the test retries.
     eventually("one time of the last heartbeat", TIMEOUT, async || {
         let why = json(others[0], &format!("/pd/api/v2/why/store/{lost}")).await?;
         ensure!(why["store"]["liveness"] == "Disconnected", "{why}");
@@ -234,8 +235,8 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
     cluster.passed()
 }
 
-/// Returns the store that is reported as lost, or `None` if no loss is reported. Fails unless there is exactly one
-/// check, whose cause is a disconnected store and whose time fits the kill.
+/// Returns the store that is reported as lost, or `None` if no loss is reported. Fails unless there is
+/// exactly one check, whose cause is a disconnected store and whose time fits the kill.
 fn the_one_cause(health: &Value, killed_ms: u64) -> Result<Option<u64>> {
     let short: Vec<&Value> = checks(health).filter(|check| check["code"] == "REGION_SHORT").collect();
     let short = match short[..] {
@@ -276,8 +277,8 @@ async fn held_on(cluster: &Cluster, store: u64) -> Result<u64> {
     Ok(found.len() as u64)
 }
 
-/// Checks the predicted effects of losing another store while `lost` is disconnected. Each Region that both stores hold
-/// would have one replica and no majority.
+/// Checks the predicted effects of losing another store while `lost` is disconnected. Each Region that both
+/// stores hold would have one replica and no majority.
 async fn a_loss_is_reported_before_it_happens(cluster: &Cluster, url: &str, lost: u64) -> Result<()> {
     let stores = json(url, "/pd/api/v2/stores").await?;
     let ids = stores["rows"].as_array().into_iter().flatten().filter_map(|row| row["id"].as_u64());
@@ -308,7 +309,7 @@ async fn a_loss_is_reported_before_it_happens(cluster: &Cluster, url: &str, lost
     Ok(())
 }
 
-async fn what_a_follower_answers(url: &str) -> Result<()> {
+async fn what_a_follower_returns(url: &str) -> Result<()> {
     let region =
         json(url, "/pd/api/v1/regions?limit=1").await?["regions"][0]["id"].as_u64().context("an id")?;
     let why = json(url, &format!("/pd/api/v2/why/region/{region}")).await?;
@@ -347,7 +348,7 @@ async fn what_a_follower_answers(url: &str) -> Result<()> {
             Some(get) => get["responses"].get(status.as_str()).is_some(),
             None => status == 405,
         };
-        ensure!(reported, "{path} answers {status}, which is not in the document");
+        ensure!(reported, "{path} responds with {status}, which is not in the document");
     }
     let page = http::get(&format!("{url}/pd/api/v2/docs/")).await?;
     let page = String::from_utf8_lossy(&page);

@@ -1,5 +1,6 @@
-//! Large responses of MetaStorage and etcd's KV service. A range arrives complete. Concurrent reads and unread watches
-//! may cost the server only a few parts of responses, and must not delay timestamps or other readers.
+//! Large responses of MetaStorage and etcd's KV service. A range arrives complete. Concurrent reads and
+//! unread watches may cost the server only a few parts of responses, and must not delay timestamps or other
+//! readers.
 
 use std::time::Duration;
 
@@ -24,9 +25,9 @@ const VALUE_BYTES: usize = 512 << 10;
 /// Watches that are not read, and concurrent readers.
 const WATCHES: usize = 8;
 const READERS: usize = 4;
-/// Most additional memory for all of them, in KiB. A part of a response has about 2 MiB and exists twice while it is
-/// encoded. The rest is for memory that the allocator keeps. If the server held complete responses, each reader or watch
-/// would cost at least 64 MiB.
+/// Most additional memory for all of them, in KiB. A part of a response has about 2 MiB and exists twice
+/// while it is encoded. The rest is for memory that the allocator keeps. If the server held complete
+/// responses, each reader or watch would cost at least 64 MiB.
 const EXTRA_KIB_MAX: u64 = 128 << 10;
 
 /// Key ranges of a log backup task. Each has a start key and an end key, which look like those of table data.
@@ -35,7 +36,8 @@ const TASK_RANGES: usize = 100_000;
 const CHANGES: usize = 128;
 /// Stores that read the task at the same time.
 const STORES: usize = 8;
-/// Most additional memory for their responses together, in KiB. Each response has 10 MB, so they cannot all be in memory.
+/// Most additional memory for their responses together, in KiB. Each response has 10 MB, so they cannot all
+/// be in memory.
 const TASK_KIB_MAX: u64 = 64 << 10;
 
 /// Unread watches per connection of a greedy client. They ask for more memory than one connection may use.
@@ -43,14 +45,15 @@ const GREEDY_WATCHES: usize = 12;
 /// Connections that are enough to use all memory for large responses.
 const GREEDY_CONNECTIONS: usize = 5;
 
-/// Calls on a connection that reads nothing, close to the limit of concurrent calls. Together, their responses have 300
-/// MB.
+/// Calls on a connection that reads nothing, close to the limit of concurrent calls. Together, their
+/// responses have 300 MB.
 const DEAF_CALLS: usize = 1_000;
-/// Most additional memory per such connection, in KiB: its share of the memory for responses, and for each call its task
-/// and the state of its HTTP/2 stream.
+/// Most additional memory per such connection, in KiB: its share of the memory for responses, and for each
+/// call its task and the state of its HTTP/2 stream.
 const DEAF_KIB_MAX: u64 = 64 << 10;
 
-/// Requests, and lookups per request. Their largest possible responses are several times the share of one connection.
+/// Requests, and lookups per request. Their largest possible responses are several times the share of one
+/// connection.
 const QUESTIONS: usize = 8;
 const QUERIES: usize = 65_536;
 /// A connection without a response for this long is stuck.
@@ -148,10 +151,10 @@ async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<
         let meta = MetaStorageClient::connect(url.clone()).await?;
         let get = GetRequest { key: start.clone(), range_end: end.clone(), ..Default::default() };
         stores.spawn(async move {
-            let answer = meta.max_decoding_message_size(usize::MAX).get(get).await?.into_inner();
-            ensure!(answer.kvs.len() == TASK_RANGES && !answer.more, "{} keys", answer.kvs.len());
+            let response = meta.max_decoding_message_size(usize::MAX).get(get).await?.into_inner();
+            ensure!(response.kvs.len() == TASK_RANGES && !response.more, "{} keys", response.kvs.len());
             let last = task_range(TASK_RANGES - 1);
-            let kv = &answer.kvs[TASK_RANGES - 1];
+            let kv = &response.kvs[TASK_RANGES - 1];
             ensure!(kv.key.ends_with(last.name.as_bytes()) && kv.value == last.payload, "{kv:?}");
             Ok(())
         });
@@ -160,14 +163,14 @@ async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<
         read??;
     }
     let extra = process.peak_memory_kib()?.saturating_sub(before);
-    println!("{STORES} answers of {TASK_RANGES} keys: {extra} KiB above {before} KiB");
+    println!("{STORES} responses of {TASK_RANGES} keys: {extra} KiB above {before} KiB");
     ensure!(extra < TASK_KIB_MAX, "{extra} KiB");
 
     // The same for clients that use PD as an etcd.
     let etcd = KvClient::connect(url).await?.max_decoding_message_size(usize::MAX);
     let range = RangeRequest { key: start, range_end: end, ..Default::default() };
-    let answer = etcd.clone().range(range.clone()).await?.into_inner();
-    ensure!(answer.kvs.len() == TASK_RANGES && answer.kvs.is_sorted_by_key(|kv| kv.key.clone()));
+    let response = etcd.clone().range(range.clone()).await?.into_inner();
+    ensure!(response.kvs.len() == TASK_RANGES && response.kvs.is_sorted_by_key(|kv| kv.key.clone()));
     let limit = TASK_RANGES as i64 / 2;
     let half = etcd.clone().range(RangeRequest { limit, keys_only: true, ..range }).await?.into_inner();
     ensure!(half.kvs.len() == TASK_RANGES / 2 && half.more && half.count == TASK_RANGES as i64);
@@ -218,15 +221,15 @@ async fn a_client_that_does_not_read_delays_no_other() -> Result<()> {
     // The memory becomes free without any action of the greedy clients, because the server ends their calls.
     tokio::time::timeout(TIMEOUT * 4, async { while other.get(large()).await.is_err() {} })
         .await
-        .context("nobody gets a large answer any more")?;
+        .context("nobody gets a large response any more")?;
     drop(greedy);
     cluster.passed()
 }
 
-/// A batch of lookups reserves memory for its largest possible response. Once it is answered, it keeps only as much as
-/// the response needs.
+/// A batch of lookups reserves memory for its largest possible response. Once it is served, it keeps only as
+/// much as the response needs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_questions_with_small_answers_leave_room() -> Result<()> {
+async fn many_questions_with_small_responses_leave_room() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let url = cluster.members()[leader].client_url();
@@ -235,16 +238,16 @@ async fn many_questions_with_small_answers_leave_room() -> Result<()> {
     let mut meta = MetaStorageClient::new(channel.clone());
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
     meta.put(PutRequest { key: key(0), value, ..Default::default() }).await?;
-    // Nobody reads this watch, so its events fill the connection's window. From then on, answers stay in the server's
-    // memory.
+    // Nobody reads this watch, so its events fill the connection's window. From then on, responses stay in
+    // the server's memory.
     let watch = WatchRequest { key: key(0), start_revision: 1, ..Default::default() };
     let _unread = meta.watch(watch).await?.into_inner();
-    let answered = async || {
+    let responded = async || {
         let small = meta.clone().get(GetRequest { key: "/missing".into(), ..Default::default() }).await;
         small.map(|_| ())
     };
-    while let Ok(answer) = tokio::time::timeout(STUCK, answered()).await {
-        answer?;
+    while let Ok(response) = tokio::time::timeout(STUCK, responded()).await {
+        response?;
     }
 
     let header = Some(RequestHeader { cluster_id, ..Default::default() });
@@ -254,7 +257,7 @@ async fn many_questions_with_small_answers_leave_room() -> Result<()> {
         let (mut pd, question) = (PdClient::new(channel.clone()), question.clone());
         asked.spawn(async move { pd.query_region(tokio_stream::iter([question])).await });
     }
-    eventually("an answer to each question", TIMEOUT, async || {
+    eventually("a response to each question", TIMEOUT, async || {
         let metrics = String::from_utf8(http::get(&format!("{url}/metrics")).await?.to_vec())?;
         let count =
             metrics.lines().find_map(|line| line.strip_prefix("pd_core_query_region_count{type=\"all\"} "));
@@ -265,10 +268,10 @@ async fn many_questions_with_small_answers_leave_room() -> Result<()> {
     cluster.passed()
 }
 
-/// The memory for unread responses is limited even if the client's flow-control windows are large, because bytes that
-/// wait for the socket count, too.
+/// The memory for unread responses is limited even if the client's flow-control windows are large, because
+/// bytes that wait for the socket count, too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result<()> {
+async fn unread_responses_use_limited_memory_and_delay_no_other_client() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let member = &cluster.members()[leader];
@@ -296,7 +299,8 @@ async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result
                 }
             });
         }
-        // This call comes after all others on the same connection. Once it is done, the server has received them all.
+        // This call comes after all others on the same connection. Once it is done, the server has received
+        // them all.
         let mark: Bytes = format!("/mark/{number}").into();
         let put = PutRequest { key: mark.clone(), ..Default::default() };
         calls.spawn(async move { deaf.clone().put(put).await.is_ok() });
@@ -319,8 +323,8 @@ async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result
     cluster.passed()
 }
 
-/// Opens watches on a new connection and reads none of them. The window of the connection is large, but each watch has
-/// more data than the window of its stream.
+/// Opens watches on a new connection and reads none of them. The window of the connection is large, but each
+/// watch has more data than the window of its stream.
 async fn leave_unread(url: &str) -> Result<Vec<Streaming<WatchResponse>>> {
     let endpoint = Endpoint::from_shared(url.to_owned())?;
     let endpoint = endpoint.initial_stream_window_size(64 << 10).initial_connection_window_size(64 << 20);
@@ -367,10 +371,10 @@ async fn narrow(url: &str) -> Result<Channel> {
 /// Reads all keys in one response.
 async fn read_all(meta: Meta) -> Result<()> {
     let get = GetRequest { key: key(0), range_end: key(KEYS), ..Default::default() };
-    let answer = meta.max_decoding_message_size(usize::MAX).get(get).await?.into_inner();
-    ensure!(answer.kvs.len() as u64 == KEYS && !answer.more, "{} keys", answer.kvs.len());
-    ensure!(answer.count == i64::try_from(KEYS)?, "{} keys are counted", answer.count);
-    for (number, kv) in (0..).zip(&answer.kvs) {
+    let response = meta.max_decoding_message_size(usize::MAX).get(get).await?.into_inner();
+    ensure!(response.kvs.len() as u64 == KEYS && !response.more, "{} keys", response.kvs.len());
+    ensure!(response.count == i64::try_from(KEYS)?, "{} keys are counted", response.count);
+    for (number, kv) in (0..).zip(&response.kvs) {
         ensure!(kv.key == key(number) && kv.value.len() == VALUE_BYTES, "{:?}", kv.key);
     }
     Ok(())

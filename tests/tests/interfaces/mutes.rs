@@ -1,5 +1,5 @@
-//! Muted checks on a real group. They are still reported and counted, but do not affect the health status. Any member
-//! accepts mutes, mutes survive a change of leader, and invalid requests change nothing.
+//! Muted checks on a real group. They are still reported and counted, but do not affect the health status.
+//! Any member accepts mutes, mutes survive a change of leader, and invalid requests change nothing.
 
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
@@ -126,8 +126,8 @@ async fn wrong_requests_change_nothing(url: &str) -> Result<()> {
     Ok(())
 }
 
-/// Repeats a `pd-ctl` command until its output has these words. A follower that has just lost contact with the leader
-/// gives another response.
+/// Repeats a `pd-ctl` command until its output has these words. A follower that has just lost contact with
+/// the leader gives another response.
 async fn pd_ctl_says(words: &[&str], expected: &str) -> Result<String> {
     eventually(&format!("{words:?}"), TIMEOUT, async || {
         let out = pd_ctl(words)?;

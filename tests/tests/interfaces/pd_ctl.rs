@@ -1,5 +1,5 @@
-//! Tests of `pd-ctl` on real groups: the exit codes of `status`, one frame of `top` with and without a terminal, a
-//! running `top` during a change of leader, and the shell with its history.
+//! Tests of `pd-ctl` on real groups: the exit codes of `status`, one frame of `top` with and without a
+//! terminal, a running `top` during a change of leader, and the shell with its history.
 
 use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -27,7 +27,7 @@ async fn status_ends_with_0_1_2_and_3() -> Result<()> {
     let all = cluster.endpoints().join(",");
     ends_with(0, &all, "ok").await?;
     // The members are asked one after another, and the leader may change meanwhile.
-    eventually("the same from every member", SETTLED, async || every_member_answers(&cluster)).await?;
+    eventually("the same from every member", SETTLED, async || every_member_responses(&cluster)).await?;
     frame_ends_with(0, &all, "ok  live  leader").await?;
     let ids = run_pd_ctl(&["-u", &all, "store", "--jq=.stores[0].store.id"])?;
     let why = run_pd_ctl(&["-u", &all, "why", "store", text(&ids.stdout).trim()])?;
@@ -161,8 +161,8 @@ fn completions_are_scripts() -> Result<()> {
         let script = text(&output.stdout);
         ensure!(output.status.success() && script.contains("transfer-leader"), "{shell}: {output:?}");
     }
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("pd-ctl.bash");
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("pd-ctl.bash");
     std::fs::write(&file, run_pd_ctl(&["completion", "bash"])?.stdout)?;
     for (typed, offered) in
         [("pd-ctl st", "store"), ("pd-ctl store de", "delete"), ("pd-ctl region check --j", "--jq")]
@@ -236,8 +236,8 @@ fn no_command_panics_whatever_is_typed() -> Result<()> {
     Ok(())
 }
 
-/// Checks that every member answers like the leader, and that a new log level reaches the members.
-fn every_member_answers(cluster: &Cluster) -> Result<()> {
+/// Checks that every member responds like the leader, and that a new log level reaches the members.
+fn every_member_responses(cluster: &Cluster) -> Result<()> {
     let mut leaders = Vec::new();
     for url in cluster.members().iter().map(testkit::cluster::Member::client_url) {
         let leader = run_pd_ctl(&["-u", &url, "member", "leader", "show"])?;
@@ -395,8 +395,8 @@ impl Terminal {
     }
 }
 
-/// Returns the screen of a terminal after this output. `top` sends only characters that have changed, each with its
-/// position.
+/// Returns the screen of a terminal after this output. `top` sends only characters that have changed, each
+/// with its position.
 fn screen(text: &str) -> String {
     let mut rows = vec![vec![' '; 80]; 24];
     let (mut row, mut column) = (0, 0);

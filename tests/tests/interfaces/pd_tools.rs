@@ -1,4 +1,5 @@
-//! Tools of tikv/pd write to PD's own records with etcd's API: its simulator and `pd-recover`. Numbers can only rise.
+//! Tools of tikv/pd write to PD's own records with etcd's API: its simulator and `pd-recover`. Numbers can
+//! only rise.
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
@@ -51,8 +52,8 @@ async fn tools_of_tikv_pd_raise_ids_and_timestamps() -> Result<()> {
     let write = async |call: &str, request: Value| -> Result<Result<Value, Status>> {
         Ok(members.call(call)?.ask(&request).await?.result)
     };
-    let refused = |answer: Result<Value, Status>, words: &str| -> Result<()> {
-        let status = answer.err().with_context(|| format!("accepted, although {words}"))?;
+    let refused = |response: Result<Value, Status>, words: &str| -> Result<()> {
+        let status = response.err().with_context(|| format!("accepted, although {words}"))?;
         ensure!(status.code() != Code::Internal && status.message().contains(words), "{status:?}");
         Ok(())
     };
@@ -122,7 +123,7 @@ async fn a_new_group_gets_the_cluster_id_of_a_lost_one() -> Result<()> {
     }
     cluster.start_members()?;
     let leader = cluster.wait_for_pd_leader().await?;
-    ensure!(cluster.client().await?.cluster_id() != cluster_id, "the data folders were not removed");
+    ensure!(cluster.client().await?.cluster_id() != cluster_id, "the data directories were not removed");
 
     // One member is down meanwhile, and comes back with the former ID.
     cluster.member((leader + 1) % MEMBERS).kill()?;

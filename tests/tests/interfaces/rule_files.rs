@@ -21,7 +21,8 @@ async fn bootstrapped() -> Result<Server> {
     Ok(server)
 }
 
-/// Runs a subcommand of `config placement-rules` in a directory, and returns whether it succeeded and what it printed.
+/// Runs a subcommand of `config placement-rules` in a directory, and returns whether it succeeded and what it
+/// printed.
 fn run(server: &Server, directory: &Path, line: &str) -> Result<(bool, String)> {
     let mut command = Command::new(binaries::pd_ctl()?);
     command.args(["-u", &server.client_url(), "config", "placement-rules"]).args(line.split(' '));

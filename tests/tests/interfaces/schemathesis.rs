@@ -1,7 +1,7 @@
-//! schemathesis tests the v2 API against its OpenAPI document, with valid and invalid requests. There must be no server
-//! error and no response that contradicts the document. schemathesis is installed in its own environment below `target/`.
-//! Without Python's venv, the test is skipped with a message. With `CI=true`, it fails instead. `EXAMPLES=500`
-//! sends more random requests.
+//! schemathesis tests the v2 API against its OpenAPI document, with valid and invalid requests. There must be
+//! no server error and no response that contradicts the document. schemathesis is installed in its own
+//! environment below `target/`. Without Python's venv, the test is skipped with a message. With `CI=true`, it
+//! fails instead. `EXAMPLES=500` sends more random requests.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,8 +16,8 @@ use tests::replay::server::Server;
 const SEED: &str = "20261124";
 /// Random requests per route, in addition to those that test each rule of the document.
 const EXAMPLES: &str = "20";
-/// This check expects that the server accepts every request that the document allows. But the document cannot say that
-/// a page must begin where the previous one ended, or that the ends of a range must be in order.
+/// This check expects that the server accepts every request that the document allows. But the document cannot
+/// say that a page must begin where the previous one ended, or that the ends of a range must be in order.
 const NOT_ASKED: &str = "positive_data_acceptance";
 /// This route never ends its response, so schemathesis cannot test it. `dashboard.rs` does.
 const ENDLESS: &str = "/pd/api/v2/stream";
@@ -50,8 +50,8 @@ async fn the_v2_api_does_what_its_document_says() -> Result<()> {
         Ok::<_, anyhow::Error>((output, text))
     };
     let (output, text) = tokio::task::spawn_blocking(move || match ask_all()? {
-        // A slow disk can cost the leader its leadership for a moment. A real error appears again with the same
-        // requests.
+        // A slow disk can cost the leader its leadership for a moment. A real error appears again with the
+        // same requests.
         (output, text) if !output.status.success() && text.contains("[503]") => ask_all(),
         done => Ok(done),
     })

@@ -1,5 +1,5 @@
-//! Commands of `pd-ctl`, probes, routes and streams for which no recording has a successful response. They are compared
-//! with the recorded routes.
+//! Commands of `pd-ctl`, probes, routes and streams for which no recording has a successful response. They
+//! are compared with the recorded routes.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -20,14 +20,15 @@ fn typed(base: &str, words: &[&str], input: &str) -> Result<(Option<i32>, String
     let mut tool = Command::new(binaries::pd_ctl()?);
     let tool = tool.args(["-u", base]).args(words).env_remove("PD_ADDR");
     let mut child = tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    // If the tool does not read its input, it may end before everything is written. Its output shows the result.
+    // If the tool does not read its input, it may end before everything is written. Its output shows the
+    // result.
     let _ = child.stdin.take().context("its input")?.write_all(input.as_bytes());
     let output = child.wait_with_output()?;
     Ok((output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commands_show_what_their_routes_answer() -> Result<()> {
+async fn commands_show_what_their_routes_return() -> Result<()> {
     let (server, _feed) = Server::recorded().await?;
     let base = server.client_url();
     let pairs: [(&[&str], &str); 15] = [
@@ -51,10 +52,10 @@ async fn commands_show_what_their_routes_answer() -> Result<()> {
     for (words, path) in pairs {
         let (code, printed) = typed(&base, words, "")?;
         let shown: Value = serde_json::from_str(&printed).unwrap_or_default();
-        let answered = http::get_json(&format!("{base}{path}")).await?;
-        if code != Some(0) || shown != answered {
+        let responded = http::get_json(&format!("{base}{path}")).await?;
+        if code != Some(0) || shown != responded {
             wrong.push(format!(
-                "{words:?} ended with {code:?} and prints {printed}\nbut {path} answers {answered}"
+                "{words:?} ended with {code:?} and prints {printed}\nbut {path} responds with {responded}"
             ));
         }
     }
@@ -120,8 +121,8 @@ async fn a_store_with_hot_reads_gives_leaders_away() -> Result<()> {
 async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
     let (server, _feed) = Server::recorded().await?;
     let base = server.client_url();
-    let folder = tempfile::tempdir()?;
-    let (rules, bundles) = (folder.path().join("rules.json"), folder.path().join("bundles.json"));
+    let directory = tempfile::tempdir()?;
+    let (rules, bundles) = (directory.path().join("rules.json"), directory.path().join("bundles.json"));
     let (rules, bundles) = (rules.to_string_lossy().into_owned(), bundles.to_string_lossy().into_owned());
     let roles = ["operator", "add", "transfer-region", "105", "2", "leader", "3", "voter", "4", "voter"];
     let evict = "evict-leader-scheduler";
@@ -138,7 +139,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
         "a",
         "m",
     ];
-    let bundle = folder.path().join("group.json").to_string_lossy().into_owned();
+    let bundle = directory.path().join("group.json").to_string_lossy().into_owned();
     std::fs::write(&bundle, r#"{"group_id": "t", "group_index": 1, "rules": []}"#)?;
     let saved = "Success! Update rules and groups successfully.";
     let hot = "balance-hot-region-scheduler";
@@ -285,7 +286,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn probes_and_the_page_answer() -> Result<()> {
+async fn probes_and_the_page_respond() -> Result<()> {
     let (server, _feed) = Server::recorded().await?;
     let connection = server.connect(&Wire::compiled()?).await?;
     let base = server.client_url();
@@ -377,10 +378,10 @@ async fn routes_show_the_cluster_that_they_are_asked_of() -> Result<()> {
     ];
     let mut wrong = Vec::new();
     for (path, expected) in cases {
-        let answer = http::get_json(&v1(path)).await?;
+        let response = http::get_json(&v1(path)).await?;
         for (at, value) in expected {
-            if answer.pointer(&at) != Some(&value) {
-                wrong.push(format!("{path}: at {at:?} not {value}: {answer}"));
+            if response.pointer(&at) != Some(&value) {
+                wrong.push(format!("{path}: at {at:?} not {value}: {response}"));
             }
         }
     }
@@ -402,9 +403,9 @@ async fn streamed_reports_of_stores_are_accepted_and_shown() -> Result<()> {
         json!({"region_id": "107", "version": "1", "keys": keys, "stats": stats, "period_in_ms": "1000"});
     let epoch = json!({"conf_ver": "5", "version": "60"});
     let report = json!({"header": header, "region_epoch": epoch, "buckets": buckets});
-    let (answers, end) = streamed(&connection, "pdpb.PD/ReportBuckets", report).await?;
+    let (responses, end) = streamed(&connection, "pdpb.PD/ReportBuckets", report).await?;
     // A store closes its side, and recognises the end of the stream by this text.
-    ensure!(answers.is_empty() && end.message() == "EOF", "{answers:?} {end:?}");
+    ensure!(responses.is_empty() && end.message() == "EOF", "{responses:?} {end:?}");
     let asked = |wanted: bool| json!({"header": header, "region_id": "107", "need_buckets": wanted});
     let shown = connection.ask_json("pdpb.PD/GetRegionByID", &asked(true)).await?;
     ensure!(shown["buckets"]["keys"] == keys && shown["buckets"]["version"] == "1", "{shown}");
@@ -416,8 +417,8 @@ async fn streamed_reports_of_stores_are_accepted_and_shown() -> Result<()> {
     let group = json!({"resource_group_name": "rg1", "ru_items": {"request_r_u": [tokens]}});
     let request = json!({"requests": [group], "target_request_period_ms": "5000", "client_unique_id": "7"});
     let name = "resource_manager.ResourceManager/AcquireTokenBuckets";
-    let (answers, end) = streamed(&connection, name, request).await?;
-    ensure!(answers == [json!({})] && end.code() == tonic::Code::Ok, "{answers:?} {end:?}");
+    let (responses, end) = streamed(&connection, name, request).await?;
+    ensure!(responses == [json!({})] && end.code() == tonic::Code::Ok, "{responses:?} {end:?}");
 
     let ids = format!("{}/pd/api/v1/config/region-label/rules/ids", server.client_url());
     let (status, _, rules) = http::send(Method::GET, &ids, "[\"keyspaces/0\", \"nope\"]").await?;
@@ -443,11 +444,11 @@ async fn streamed(
     let mut stream = connection.stream(&rpc);
     stream.send(from_json(&rpc.request, &message)?).await?;
     stream.close();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     loop {
         match timeout(TIMEOUT, stream.next()).await?.context("the end of the stream")? {
-            StreamEvent::Answer(answer) => answers.push(to_json(&answer)?),
-            StreamEvent::End(status) => return Ok((answers, status)),
+            StreamEvent::Response(response) => responses.push(to_json(&response)?),
+            StreamEvent::End(status) => return Ok((responses, status)),
         }
     }
 }

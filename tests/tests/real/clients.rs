@@ -1,5 +1,5 @@
-//! The Java client and JuiceFS. Their clusters have no TiDB, because it must not share a cluster with raw keys or with
-//! another GC worker.
+//! The Java client and JuiceFS. Their clusters have no TiDB, because it must not share a cluster with raw
+//! keys or with another GC worker.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -64,7 +64,8 @@ async fn juicefs_copies_files_and_collects_garbage_across_a_failover() -> Result
         let words = [&*variable, &*program, "--no-agent"].into_iter().chain(line.split_whitespace());
         spawn(cluster, name, "env", &words.collect::<Vec<_>>())
     };
-    // These commands send no usage reports. The metrics of `sync` cannot be turned off, so they get a port on loopback.
+    // These commands send no usage reports. The metrics of `sync` cannot be turned off, so they get a port on
+    // loopback.
     let sync = "sync --metrics 127.0.0.1:0 --threads 4";
 
     std::fs::create_dir(directory.join("original"))?;
@@ -108,7 +109,8 @@ fn content(number: usize) -> Vec<u8> {
     format!("{number:08}").repeat(FILE_BYTES / 8).into_bytes()
 }
 
-/// Counts the files below `path`. It skips what disappears meanwhile, because JuiceFS renames temporary files.
+/// Counts the files below `path`. It skips what disappears meanwhile, because JuiceFS renames temporary
+/// files.
 fn count_files(path: &Path) -> usize {
     match path.read_dir() {
         Ok(entries) => entries.flatten().map(|entry| count_files(&entry.path())).sum(),
@@ -140,7 +142,7 @@ fn spawn(cluster: &RealCluster, name: &str, program: &str, arguments: &[&str]) -
         program: program.into(),
         arguments: arguments.iter().copied().map(str::to_owned).collect(),
         log: cluster.directory().join(format!("{name}.log")),
-        folder: cluster.directory().to_owned(),
+        directory: cluster.directory().to_owned(),
     };
     let mut process = Process::new(name, start);
     process.start()?;

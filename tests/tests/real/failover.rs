@@ -1,4 +1,5 @@
-//! The PD leader fails, or another group takes over. The longest SQL pause is printed at the end of each test.
+//! The PD leader fails, or another group takes over. The longest SQL pause is printed at the end of each
+//! test.
 
 use std::time::Duration;
 
@@ -117,8 +118,8 @@ async fn our_pd_adopts_a_running_tikv_pd() -> Result<()> {
     scenario.finish().await
 }
 
-/// Starts a member that joins at `url`, and returns its client URL. From that URL, `change` derives one word of the command line
-/// and its replacement.
+/// Starts a member that joins at `url`, and returns its client URL. From that URL, `change` derives one word
+/// of the command line and its replacement.
 fn start_new_member(
     scenario: &mut Scenario,
     name: &str,

@@ -16,21 +16,26 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts to scrape the members every second, and to evaluate the shipped alerts. The members are the instances `pd-0`, `pd-1` and so on.
+    /// Starts to scrape the members every second, and to evaluate the shipped alerts. The members are the
+    /// instances `pd-0`, `pd-1` and so on.
     pub async fn start(cluster: &Cluster) -> Result<Self> {
         let target = |(index, url): (usize, &String)| json!({"targets": [without_scheme(url)], "labels": {"instance": format!("pd-{index}")}});
         let targets: Vec<Value> = cluster.endpoints().iter().enumerate().map(target).collect();
         let config = json!({"global": {"evaluation_interval": "1s"}, "rule_files": [ALERTS], "scrape_configs": [{"job_name": "pd", "scrape_interval": "1s", "static_configs": targets}]});
-        let folder = cluster.folder().to_owned();
-        std::fs::write(folder.join("prometheus.yml"), config.to_string())?;
+        let directory = cluster.directory().to_owned();
+        std::fs::write(directory.join("prometheus.yml"), config.to_string())?;
         let address = format!("127.0.0.1:{}", ports::free()?);
         let arguments = vec![
             "--config.file=prometheus.yml".to_owned(),
             "--storage.tsdb.path=prometheus".to_owned(),
             format!("--web.listen-address={address}"),
         ];
-        let start =
-            Start { program: "prometheus".into(), arguments, log: folder.join("prometheus.log"), folder };
+        let start = Start {
+            program: "prometheus".into(),
+            arguments,
+            log: directory.join("prometheus.log"),
+            directory,
+        };
         let mut process = Process::new("prometheus", start);
         process.start()?;
         let prometheus = Self { _process: process, url: format!("http://{address}"), began_s: now_s()? };

@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testkit::real::Scenario;
 
-/// TiKV sends no heartbeats while it applies a split into thousands of Regions, which can take long on a small machine.
+/// TiKV sends no heartbeats while it applies a split into thousands of Regions, which can take long on a
+/// small machine.
 const STORE_STALLS: &[&str] = &["STORE_DISCONNECTED", "REGION_NO_QUORUM"];
 
 #[tokio::test]
@@ -66,7 +67,8 @@ async fn rapid_splits_raise_no_alarm_and_the_empty_regions_merge_again() -> Resu
     scenario.finish().await
 }
 
-/// After a merge, TiKV reports the old size of the target for a while, so the result looks small enough to merge again.
+/// After a merge, TiKV reports the old size of the target for a while, so the result looks small enough to
+/// merge again.
 #[tokio::test]
 #[ignore = "needs real programs"]
 async fn regions_that_have_just_merged_do_not_merge_beyond_the_size_limit() -> Result<()> {

@@ -1,4 +1,5 @@
-//! Takes a cluster with TiKV, TiDB and TiCDC from tikv/pd to this server and back, as `docs/take-over.md` says.
+//! Takes a cluster with TiKV, TiDB and TiCDC from tikv/pd to this server and back, as `docs/take-over.md`
+//! says.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -1,7 +1,8 @@
-//! Hours of a changing SQL load with a fault every few minutes. The status must be `ok` between the faults, and the
-//! resources of a member must level off.
+//! Hours of a changing SQL load with a fault every few minutes. The status must be `ok` between the faults,
+//! and the resources of a member must level off.
 //!
-//! A restart would hide a leak, so the first member is never killed, and it gets the leadership back after each fault.
+//! A restart would hide a leak, so the first member is never killed, and it gets the leadership back after
+//! each fault.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -18,7 +19,8 @@ const CALM: Duration = Duration::from_secs(120);
 /// Long enough for a store to count as disconnected.
 const OUTAGE: Duration = Duration::from_secs(30);
 const ROWS: u64 = 256;
-/// The peak of the last quarter may exceed that of the second by this factor. Steady growth from nothing would double it.
+/// The peak of the last quarter may exceed that of the second by this factor. Steady growth from nothing
+/// would double it.
 const GROWTH_MAX: f64 = 1.25;
 const RESOURCES: [&str; 4] = ["bytes of memory", "bytes in files", "threads", "descriptors"];
 
@@ -37,7 +39,8 @@ const FAULTS: [Fault; 5] =
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs real programs, and takes two hours"]
 async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()> {
-    let minutes = std::env::var("MINUTES").map_or(Ok(USUAL_MINUTES), |text| text.parse()).context("MINUTES")?;
+    let minutes =
+        std::env::var("MINUTES").map_or(Ok(USUAL_MINUTES), |text| text.parse()).context("MINUTES")?;
     let mut scenario = Scenario::start(3, 4).await?;
     scenario.pd.run("config set split-merge-interval 1m").await?;
     let (start, mut samples) = (Instant::now(), Vec::new());
@@ -45,7 +48,11 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
         lead(&scenario, 0).await?;
         load(scenario.sql(), round).await?;
         let sample = resources(&scenario.group.members()[0])?;
-        eprintln!("minute {}: {:?}", start.elapsed().as_secs() / 60, RESOURCES.iter().zip(sample).collect::<Vec<_>>());
+        eprintln!(
+            "minute {}: {:?}",
+            start.elapsed().as_secs() / 60,
+            RESOURCES.iter().zip(sample).collect::<Vec<_>>()
+        );
         samples.push(sample);
         if start.elapsed().as_secs() >= minutes * 60 {
             break;
@@ -147,7 +154,8 @@ fn ensure_level(samples: &[[u64; 4]]) -> Result<()> {
     let quarter = samples.len() / 4;
     ensure!(quarter > 0, "{} rounds are too few to judge", samples.len());
     for (index, name) in RESOURCES.iter().enumerate() {
-        let peak = |from: usize| samples[from..][..quarter].iter().map(|sample| sample[index]).max().unwrap_or(0);
+        let peak =
+            |from: usize| samples[from..][..quarter].iter().map(|sample| sample[index]).max().unwrap_or(0);
         let (early, late) = (peak(quarter), peak(samples.len() - quarter));
         ensure!(late as f64 <= early as f64 * GROWTH_MAX, "the {name} have grown from {early} to {late}");
     }

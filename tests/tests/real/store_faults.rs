@@ -18,7 +18,8 @@ async fn a_store_with_a_corrupt_sst_file_survives_and_is_repaired_in_a_cluster_o
     options.setup.store_toml = "storage.background-error-recovery-window = '5m'\n\
                                 [rocksdb.defaultcf]\nenable-compaction-guard = false\ntarget-file-size-base = '16KiB'".into();
     let scenario = Scenario::start_with(options).await?;
-    // TiKV can delete a damaged file that spans several Regions only in the default column family, which has the long values.
+    // TiKV can delete a damaged file that spans several Regions only in the default column family, which has
+    // the long values.
     let long_values = "CREATE TABLE texts (id BIGINT PRIMARY KEY, body BLOB); \
                        INSERT INTO texts SELECT id, RANDOM_BYTES(1000) FROM accounts";
     scenario.sql().run(long_values).await?;
@@ -28,7 +29,8 @@ async fn a_store_with_a_corrupt_sst_file_survives_and_is_repaired_in_a_cluster_o
     compact(victim).await?;
     let file = inner_sst_file(victim)?;
     scenario.expect(&["STORE_DAMAGED", "REGION_SHORT", "REPAIR_BLOCKED"]);
-    // The middle of the file has data blocks. Damage to the index at its end would not be noticed while it is cached.
+    // The middle of the file has data blocks. Damage to the index at its end would not be noticed while it is
+    // cached.
     let length = file.metadata()?.len();
     let garbage = vec![0xAA; usize::try_from(length / 3)?];
     std::fs::File::options().write(true).open(&file)?.write_all_at(&garbage, length / 10)?;
@@ -77,8 +79,8 @@ async fn compact(tikv: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Returns the last but one of the files that a compaction has written. TiKV cannot do without the first one, which has the
-/// store's own records, and the last one can be tiny.
+/// Returns the last but one of the files that a compaction has written. TiKV cannot do without the first one,
+/// which has the store's own records, and the last one can be tiny.
 fn inner_sst_file(tikv: &Server) -> Result<PathBuf> {
     let files = std::fs::read_dir(tikv.directory().join("data/db"))?.flatten().map(|entry| entry.path());
     let files: BTreeSet<_> =
@@ -130,7 +132,8 @@ async fn a_leader_transfer_and_a_rolling_restart_copy_no_replica() -> Result<()>
 #[ignore = "needs real programs"]
 async fn an_eviction_finishes_beside_a_nearly_full_store() -> Result<()> {
     let mut scenario = Scenario::start(1, 3).await?;
-    // With less free space than its reserve, TiKV rejects leaders. PD cannot see that, because most of the capacity is free.
+    // With less free space than its reserve, TiKV rejects leaders. PD cannot see that, because most of the
+    // capacity is free.
     scenario.tikv[2].configure("raftstore.capacity = '1000MiB'\nstorage.reserve-space = '900MiB'")?;
     scenario.expect(STORE_AWAY);
     scenario.restart_tikv(2).await?;

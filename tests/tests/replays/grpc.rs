@@ -1,8 +1,8 @@
-//! Replays `grpc.jsonl`. Every row whose RPC is supported must get the recorded response, and all other RPCs must be
-//! unimplemented.
+//! Replays `grpc.jsonl`. Every row whose RPC is supported must get the recorded response, and all other RPCs
+//! must be unimplemented.
 //!
-//! `tests/data/grpc-differences.jsonl` lists the rows that differ on purpose, each with this project's response and the
-//! reason. A listed row that no longer differs fails, too.
+//! `tests/data/grpc-differences.jsonl` lists the rows that differ on purpose, each with this project's
+//! response and the reason. A listed row that no longer differs fails, too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,30 +18,31 @@ use tests::replay::record::{self, HeaderKind, Outcome, Row};
 use tests::replay::served;
 use tests::replay::server::Server;
 
-/// Numbers of the rows around which the recorded cluster received its data, repeated its heartbeats, and was restarted.
+/// Numbers of the rows around which the recorded cluster received its data, repeated its heartbeats, and was
+/// restarted.
 const FED_BEFORE: u32 = 37;
 const HEARTBEATS_AGAIN_AFTER: u32 = 68;
 const RESTARTED_BEFORE: u32 = 162;
 
-/// While scheduling is halted, PD rejects splits, too. After that, it allows splits, but limits of 0 still prevent
-/// operators for the recorded Regions.
+/// While scheduling is halted, PD rejects splits, too. After that, it allows splits, but limits of 0 still
+/// prevent operators for the recorded Regions.
 const HALTED: &str = "{\"halt-scheduling\": \"true\"}";
 const LIMITS_ZERO: &str = "{\"halt-scheduling\": \"false\", \"leader-schedule-limit\": 0, \"region-schedule-limit\": 0, \
                            \"replica-schedule-limit\": 0}";
 
-/// Longest time until the next response, or until a stream ends after the client has closed its side. In the recording,
-/// every stream of a supported RPC ended within two seconds. A loaded machine gets much more time.
+/// Longest time until the next response, or until a stream ends after the client has closed its side. In the
+/// recording, every stream of a supported RPC ended within two seconds. A loaded machine gets much more time.
 const STREAM_ENDS_WITHIN: Duration = Duration::from_secs(60);
 
 /// Status and text in the recording for a stream that stayed open until the client left.
 const STAYS_OPEN: &str = "DEADLINE_EXCEEDED";
 const DEADLINE_TEXT: &str = "Stream removed (Deadline Exceeded)";
-/// How long such a stream is read once it has given as many responses as in the recording. Further answers would arrive at
-/// once.
+/// How long such a stream is read once it has given as many responses as in the recording. Further responses
+/// would arrive at once.
 const STREAM_READ_FOR: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_served_row_is_answered_as_recorded() -> Result<()> {
+async fn every_served_row_is_served_as_recorded() -> Result<()> {
     replay(Raise(0)).await
 }
 
@@ -51,7 +52,7 @@ async fn with_all_ids_raised_by_1000_as_well() -> Result<()> {
 }
 
 #[test]
-fn every_recorded_answer_is_read_and_equals_itself() -> Result<()> {
+fn every_recorded_response_is_read_and_equals_itself() -> Result<()> {
     let (wire, mask) = (Wire::compiled()?, Mask::recorded());
     let rows = served::grpc()?;
     for row in &rows {
@@ -98,7 +99,8 @@ async fn replay(raise: Raise) -> Result<()> {
             feed.all().await.with_context(|| server.log_tail())?;
             fed = true;
         }
-        // Row 58 changes the epoch of Region 107, and row 68 reads it. Between them, the stores send no heartbeats.
+        // Row 58 changes the epoch of Region 107, and row 68 reads it. Between them, the stores send no
+        // heartbeats.
         if row.n > HEARTBEATS_AGAIN_AFTER && !fed_again {
             feed.stores().await?;
             feed.regions().await?;
@@ -117,7 +119,7 @@ async fn replay(raise: Raise) -> Result<()> {
             ask(&connection, &rpc, &row, cluster_id, raise).await.with_context(|| format!("n {}", row.n))?;
         if row.is_left_out() {
             if ours.code != "UNIMPLEMENTED" {
-                wrong.push(format!("n {} {} is left out, and answered: {ours:?}", row.n, row.rpc));
+                wrong.push(format!("n {} {} is left out, and served: {ours:?}", row.n, row.rpc));
             }
             continue;
         }
@@ -190,19 +192,19 @@ async fn ask(
         let _ = stream.send(message).await;
     }
     stream.close();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     loop {
-        let is_read = row.outcome.code == STAYS_OPEN && answers.len() >= row.outcome.answers.len();
+        let is_read = row.outcome.code == STAYS_OPEN && responses.len() >= row.outcome.responses.len();
         let within = if is_read { STREAM_READ_FOR } else { STREAM_ENDS_WITHIN };
         match tokio::time::timeout(within, stream.next()).await {
-            Ok(Some(StreamEvent::Answer(answer))) => answers.push(to_json(&answer)?),
+            Ok(Some(StreamEvent::Response(response))) => responses.push(to_json(&response)?),
             Ok(Some(StreamEvent::End(status))) => {
                 let (code, details) = (code_name(status.code()).to_string(), status.message().to_string());
-                return Ok(Outcome { code, details, answers });
+                return Ok(Outcome { code, details, responses });
             }
             Ok(None) => bail!("the call ended without a status"),
             Err(_) => {
-                return Ok(Outcome { code: STAYS_OPEN.into(), details: DEADLINE_TEXT.into(), answers });
+                return Ok(Outcome { code: STAYS_OPEN.into(), details: DEADLINE_TEXT.into(), responses });
             }
         }
     }
@@ -210,20 +212,20 @@ async fn ask(
 
 /// Converts a recorded result to this project's JSON format, with shifted IDs.
 fn raised(rpc: &Rpc, outcome: &Outcome, raise: Raise) -> Result<Outcome> {
-    let mut answers = Vec::new();
-    for answer in &outcome.answers {
-        let mut message = from_json(&rpc.answer, answer)?;
+    let mut responses = Vec::new();
+    for response in &outcome.responses {
+        let mut message = from_json(&rpc.response, response)?;
         raise.message(&mut message);
-        let mut answer = to_json(&message)?;
-        if let Some(Value::String(text)) = answer.pointer_mut("/header/error/message") {
+        let mut response = to_json(&message)?;
+        if let Some(Value::String(text)) = response.pointer_mut("/header/error/message") {
             *text = raise.text(text);
         }
-        answers.push(answer);
+        responses.push(response);
     }
     // The recording has two different texts for a stream that the client left.
     let details =
         if outcome.code == STAYS_OPEN { DEADLINE_TEXT.to_owned() } else { raise.text(&outcome.details) };
-    Ok(Outcome { code: outcome.code.clone(), details, answers })
+    Ok(Outcome { code: outcome.code.clone(), details, responses })
 }
 
 /// Checks the values that PD must not give out twice. The comparison masks them.
@@ -239,49 +241,49 @@ struct Given {
 
 impl Given {
     fn add(&mut self, rpc: &str, outcome: &Outcome) -> Result<()> {
-        for answer in &outcome.answers {
+        for response in &outcome.responses {
             match rpc {
                 "pdpb.PD/AllocID" => {
-                    let last = number(&answer["id"])?;
-                    let count = answer["count"].as_u64().unwrap_or(1).max(1);
+                    let last = number(&response["id"])?;
+                    let count = response["count"].as_u64().unwrap_or(1).max(1);
                     ensure!(last >= count, "ids {last} and {count} before it");
                     (last - count + 1..=last).try_for_each(|id| self.fresh(id))?;
                 }
                 "pdpb.PD/AskBatchSplit" => {
-                    for ids in answer["ids"].as_array().into_iter().flatten() {
+                    for ids in response["ids"].as_array().into_iter().flatten() {
                         self.fresh(number(&ids["new_region_id"])?)?;
                         for peer in ids["new_peer_ids"].as_array().into_iter().flatten() {
                             self.fresh(number(peer)?)?;
                         }
                     }
                 }
-                "pdpb.PD/AskSplit" if answer.get("new_region_id").is_some() => {
-                    self.fresh(number(&answer["new_region_id"])?)?;
-                    for peer in answer["new_peer_ids"].as_array().into_iter().flatten() {
+                "pdpb.PD/AskSplit" if response.get("new_region_id").is_some() => {
+                    self.fresh(number(&response["new_region_id"])?)?;
+                    for peer in response["new_peer_ids"].as_array().into_iter().flatten() {
                         self.fresh(number(peer)?)?;
                     }
                 }
                 "pdpb.PD/Tso" => {
-                    let timestamp = &answer["timestamp"];
+                    let timestamp = &response["timestamp"];
                     let (physical, logical) =
                         (number(&timestamp["physical"])?, number(&timestamp["logical"])?);
                     // The response has the highest timestamp of a block of `count`.
                     let lowest =
-                        (physical, (logical + 1).saturating_sub(answer["count"].as_u64().unwrap_or(1)));
-                    ensure!(lowest > self.last_timestamp, "{answer} after {:?}", self.last_timestamp);
-                    ensure!(logical < 1 << 18, "{answer}: logical parts have 18 bits");
+                        (physical, (logical + 1).saturating_sub(response["count"].as_u64().unwrap_or(1)));
+                    ensure!(lowest > self.last_timestamp, "{response} after {:?}", self.last_timestamp);
+                    ensure!(logical < 1 << 18, "{response}: logical parts have 18 bits");
                     self.last_timestamp = (physical, logical);
                 }
-                "meta_storagepb.MetaStorage/Get" => self.read(answer)?,
+                "meta_storagepb.MetaStorage/Get" => self.read(response)?,
                 "meta_storagepb.MetaStorage/Put" | "meta_storagepb.MetaStorage/Delete" => {
                     let before = self.revision;
-                    self.read(answer)?;
+                    self.read(response)?;
                     ensure!(self.revision > before, "a write left the revision at {before}");
                     self.written.push(self.revision);
                 }
                 "meta_storagepb.MetaStorage/Watch" => {
-                    self.read(answer)?;
-                    let events = answer["events"].as_array().context("events")?;
+                    self.read(response)?;
+                    let events = response["events"].as_array().context("events")?;
                     let changed = events.iter().map(|event| number(&event["kv"]["mod_revision"]));
                     let changed: Vec<u64> = changed.collect::<Result<_>>()?;
                     ensure!(changed == self.written, "events at {changed:?}, writes at {:?}", self.written);
@@ -293,8 +295,8 @@ impl Given {
     }
 
     /// Checks the revision in a response of MetaStorage, which must never decrease.
-    fn read(&mut self, answer: &Value) -> Result<()> {
-        let revision = number(&answer["header"]["revision"])?;
+    fn read(&mut self, response: &Value) -> Result<()> {
+        let revision = number(&response["header"]["revision"])?;
         ensure!(revision >= self.revision, "revision {revision} after {}", self.revision);
         self.revision = revision;
         Ok(())

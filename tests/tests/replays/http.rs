@@ -1,20 +1,20 @@
-//! Replays `http.jsonl`. Every request whose route is supported must get the recorded response, including its layout. All
-//! other requests must get the response of an unknown route.
+//! Replays `http.jsonl`. Every request whose route is supported must get the recorded response, including its
+//! layout. All other requests must get the response of an unknown route.
 //!
-//! `tests/data/http-differences.jsonl` lists the rows that differ on purpose, each with this project's response and the
-//! reason. A listed row that no longer differs fails, too.
+//! `tests/data/http-differences.jsonl` lists the rows that differ on purpose, each with this project's
+//! response and the reason. A listed row that no longer differs fails, too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use testkit::cluster::{TIMEOUT, eventually, http};
-use tests::replay::answer::{RecordedAnswer, ServerNames, differences};
 use tests::replay::dynamic::Wire;
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;
 use tests::replay::order::Unordered;
-use tests::replay::record::{self, HttpAnswer, HttpRow};
+use tests::replay::record::{self, HttpResponse, HttpRow};
+use tests::replay::response::{RecordedResponse, ServerNames, differences};
 use tests::replay::served;
 use tests::replay::server::Server;
 
@@ -26,11 +26,12 @@ const RECORDED_DEFAULT_NAME: &str = "pd-vm";
 
 /// Up to this row, further heartbeats would make Regions hot that were not hot in the recording.
 const HOT_REGIONS_READ: u32 = 108;
-/// Before this row, the recorded tikv/pd got a keyspace. It was still being created when the recording went on.
+/// Before this row, the recorded tikv/pd got a keyspace. It was still being created when the recording went
+/// on.
 const KEYSPACE_CREATED: u32 = 311;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_served_row_is_answered_as_recorded() -> Result<()> {
+async fn every_served_row_is_served_as_recorded() -> Result<()> {
     replay(Raise(0)).await
 }
 
@@ -40,14 +41,14 @@ async fn with_all_ids_raised_by_1000_as_well() -> Result<()> {
 }
 
 #[test]
-fn every_recorded_answer_is_understood() -> Result<()> {
+fn every_recorded_response_is_understood() -> Result<()> {
     let rows = served::http()?;
     for row in &rows {
-        // Languages format numbers differently. Everything else must stay the same when the response is parsed and
-        // formatted again.
-        let read = RecordedAnswer::read(&row.answer.body);
+        // Languages format numbers differently. Everything else must stay the same when the response is
+        // parsed and formatted again.
+        let read = RecordedResponse::read(&row.response.body);
         ensure!(
-            read.text().len().abs_diff(row.answer.body.len()) <= 16,
+            read.text().len().abs_diff(row.response.body.len()) <= 16,
             "n {} is not understood: {read:?}",
             row.n
         );
@@ -98,11 +99,11 @@ async fn replay(raise: Raise) -> Result<()> {
         let ours = ask(&base, &row, raise).await.with_context(|| format!("n {} {}", row.n, row.ask))?;
         if row.is_left_out() {
             if !served::leads_nowhere(ours.status, ours.body.as_bytes()) {
-                wrong.push(format!("n {} {} is left out, and answered: {ours:?}", row.n, row.ask));
+                wrong.push(format!("n {} {} is left out, and served: {ours:?}", row.n, row.ask));
             }
             continue;
         }
-        let found = compare(&row, &row.answer, &recorded_names(), &ours, &names, raise);
+        let found = compare(&row, &row.response, &recorded_names(), &ours, &names, raise);
         let difference = listed.remove(&row.n);
         match difference {
             None if found.is_empty() => {}
@@ -111,7 +112,7 @@ async fn replay(raise: Raise) -> Result<()> {
                 wrong.push(format!("n {} {} no longer differs: strike it from the list", row.n, row.ask));
             }
             Some(difference) => {
-                let found = compare(&row, &difference.answer, &names, &ours, &names, raise);
+                let found = compare(&row, &difference.response, &names, &ours, &names, raise);
                 if !found.is_empty() {
                     let found = found.join("\n    ");
                     wrong
@@ -146,9 +147,9 @@ async fn create_keyspace(server: &Server) -> Result<()> {
 /// Describes how this project's response differs from the expected one.
 fn compare(
     row: &HttpRow,
-    expected: &HttpAnswer,
+    expected: &HttpResponse,
     expected_names: &ServerNames,
-    ours: &HttpAnswer,
+    ours: &HttpResponse,
     names: &ServerNames,
     raise: Raise,
 ) -> Vec<String> {
@@ -173,11 +174,11 @@ fn compare(
     found
 }
 
-fn masked(row: &HttpRow, answer: &HttpAnswer, names: &ServerNames, raise: Raise) -> RecordedAnswer {
+fn masked(row: &HttpRow, response: &HttpResponse, names: &ServerNames, raise: Raise) -> RecordedResponse {
     let path = row.parts().1;
     // The IDs of keyspaces are not shifted.
     let raise = if path.contains("/keyspaces") { Raise(0) } else { raise };
-    RecordedAnswer::read(&answer.body).raised(raise).masked(names, Unordered::http(path))
+    RecordedResponse::read(&response.body).raised(raise).masked(names, Unordered::http(path))
 }
 
 fn recorded_names() -> ServerNames {
@@ -190,20 +191,20 @@ fn default_name() -> Result<String> {
 }
 
 /// Sends the request of a row with shifted IDs.
-async fn ask(base: &str, row: &HttpRow, raise: Raise) -> Result<HttpAnswer> {
+async fn ask(base: &str, row: &HttpRow, raise: Raise) -> Result<HttpResponse> {
     let (method, path, body) = row.parts();
     let body = match serde_json::from_str::<serde_json::Value>(body) {
-        Ok(value) if value.is_object() => RecordedAnswer::value(value).raised(raise).text(),
+        Ok(value) if value.is_object() => RecordedResponse::value(value).raised(raise).text(),
         _ => body.to_owned(),
     };
     let url = format!("{base}{}", raised_path(path, raise));
     let (status, kind, body) = http::send(method.parse()?, &url, &body).await?;
     let body = String::from_utf8_lossy(&body).into_owned();
-    Ok(HttpAnswer { status: status.as_u16(), kind, body })
+    Ok(HttpResponse { status: status.as_u16(), kind, body })
 }
 
-/// Shifts the IDs in a path: segments after a word such as `store`, the ends of scheduler names, and `store_id` in the
-/// query.
+/// Shifts the IDs in a path: segments after a word such as `store`, the ends of scheduler names, and
+/// `store_id` in the query.
 fn raised_path(path: &str, raise: Raise) -> String {
     const ANNOUNCES: [&str; 6] = ["store", "id", "sibling", "operators", "region", "min-resolved-ts"];
     let (path, query) = path.split_once('?').map_or((path, None), |(path, query)| (path, Some(query)));

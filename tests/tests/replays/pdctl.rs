@@ -1,21 +1,21 @@
-//! Replays `pdctl.jsonl`. Every command line that this project's `pd-ctl` supports must print the recorded output, on
-//! the same cluster and in the same order. If tikv/pd's tool fails with exit code 0, this one prints the same text, has
-//! exit code 1 and adds advice on standard error.
+//! Replays `pdctl.jsonl`. Every command line that this project's `pd-ctl` supports must print the recorded
+//! output, on the same cluster and in the same order. If tikv/pd's tool fails with exit code 0, this one
+//! prints the same text, has exit code 1 and adds advice on standard error.
 //!
-//! `tests/data/pdctl-differences.jsonl` lists the rows that differ on purpose, each with this project's output and the
-//! reason. A listed row that no longer differs fails, too.
+//! `tests/data/pdctl-differences.jsonl` lists the rows that differ on purpose, each with this project's
+//! output and the reason. A listed row that no longer differs fails, too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tests::replay::answer::{RecordedAnswer, ServerNames, differences};
 use tests::replay::dynamic::Wire;
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;
 use tests::replay::order::Unordered;
 use tests::replay::record;
+use tests::replay::response::{RecordedResponse, ServerNames, differences};
 use tests::replay::served::{self, PdCtlRow};
 use tests::replay::server::Server;
 use tests::replay::typed::{raised_words, words};
@@ -26,7 +26,7 @@ const RECORDED_CLIENT: &str = "127.0.0.1:2379";
 const RECORDED_PEER: &str = "127.0.0.1:2380";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_command_answers_as_recorded() -> Result<()> {
+async fn every_command_responds_as_recorded() -> Result<()> {
     replay(Raise(0)).await
 }
 
@@ -166,12 +166,12 @@ fn text_differences(
     }
     for (there, here) in there.iter().zip(&here) {
         let mut there =
-            RecordedAnswer::read(&raised_map(there, raise)).raised(raise).masked(recorded_names, lists);
-        let mut here = RecordedAnswer::read(here).masked(names, lists);
+            RecordedResponse::read(&raised_map(there, raise)).raised(raise).masked(recorded_names, lists);
+        let mut here = RecordedResponse::read(here).masked(names, lists);
         in_operators(raise, &mut there.value);
-        for answer in [&mut there, &mut here] {
+        for response in [&mut there, &mut here] {
             // The time at which a scheduler was described.
-            if let Some(seconds) = answer.value.get_mut("timestamp") {
+            if let Some(seconds) = response.value.get_mut("timestamp") {
                 *seconds = "<any>".into();
             }
         }
@@ -236,8 +236,8 @@ fn help_differences(recorded: &str, ours: &str) -> Vec<String> {
     found
 }
 
-/// Compares the complete Regions of a recorded list that was cut off. Each of them must be in this project's list, and
-/// equal.
+/// Compares the complete Regions of a recorded list that was cut off. Each of them must be in this project's
+/// list, and equal.
 fn cut_differences(begun: &str, ours: &str, raise: Raise) -> Vec<String> {
     let Ok(ours) = serde_json::from_str::<Value>(ours) else { return vec![format!("no JSON: {ours}")] };
     let of_id =
@@ -248,9 +248,9 @@ fn cut_differences(begun: &str, ours: &str, raise: Raise) -> Vec<String> {
     let mut at = 0;
     while let Some(Ok(region)) = regions.next() {
         compared += 1;
-        let recorded = RecordedAnswer::read(&region.to_string()).raised(raise);
+        let recorded = RecordedResponse::read(&region.to_string()).raised(raise);
         let here = of_id(&recorded.value["id"]).cloned().unwrap_or_default();
-        found.extend(differences(&recorded, &RecordedAnswer::read(&here.to_string())));
+        found.extend(differences(&recorded, &RecordedResponse::read(&here.to_string())));
         at += regions.byte_offset();
         // The comma after each Region is not part of its JSON.
         let Some(rest) = list[at..].strip_prefix(',') else { break };
@@ -267,8 +267,8 @@ fn cut_differences(begun: &str, ours: &str, raise: Raise) -> Vec<String> {
     found
 }
 
-/// Checks the output of a command that is not supported yet. It must be unknown, and the hint must say that tikv/pd has
-/// it.
+/// Checks the output of a command that is not supported yet. It must be unknown, and the hint must say that
+/// tikv/pd has it.
 fn not_there(ours: &Output) -> Vec<String> {
     let stderr = String::from_utf8_lossy(&ours.stderr);
     let said = format!("{}{stderr}", String::from_utf8_lossy(&ours.stdout));
@@ -278,7 +278,7 @@ fn not_there(ours: &Output) -> Vec<String> {
     if is_reported && ours.status.code() == Some(1) {
         return Vec::new();
     }
-    vec![format!("left out, and answered with exit code {:?}: {said}", ours.status.code())]
+    vec![format!("left out, and served with exit code {:?}: {said}", ours.status.code())]
 }
 
 /// Returns the help text of a command.

@@ -1,4 +1,5 @@
-//! Runs `pd-ctl` from a shell on the recorded cluster: the command lines of PingCAP's manuals, and commands in pipes.
+//! Runs `pd-ctl` from a shell on the recorded cluster: the command lines of PingCAP's manuals, and commands
+//! in pipes.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! A recorded TiDB starts, runs SQL and ends, with a group of three members and real stores of this project. The recording
-//! is `tidb.jsonl`.
+//! A recorded TiDB starts, runs SQL and ends, with a group of three members and real stores of this project.
+//! The recording is `tidb.jsonl`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

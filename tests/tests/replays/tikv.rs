@@ -1,5 +1,5 @@
-//! Three recorded TiKV stores start, grow and run with this project's server. The recording is `tikv.jsonl` up to line
-//! 519.
+//! Three recorded TiKV stores start, grow and run with this project's server. The recording is `tikv.jsonl`
+//! up to line 519.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
@@ -13,8 +13,8 @@ const CONFIG: &str = "[replication]\nmax-replicas = 3\n";
 /// Recorded splits that the stores requested because a Region had grown.
 const SPLITS_BY_SIZE: u32 = 18;
 
-/// Recorded lines that are consequences of tikv/pd's commands: the commands themselves, and the IDs and reports of the
-/// splits for its keyspaces.
+/// Recorded lines that are consequences of tikv/pd's commands: the commands themselves, and the IDs and
+/// reports of the splits for its keyspaces.
 const LEFT_OUT: [u32; 30] = [
     58, 59, 60, 64, 67, 171, 173, 174, 189, 191, 193, 195, 197, 199, 200, 201, 202, 214, 216, 217, 233, 248,
     327, 328, 396, 437, 438, 443, 518, 519,

@@ -1,4 +1,5 @@
-//! Generates `docs/coverage.md` from a running member, `pd-ctl`, and the reasons in `tests/data/coverage.tsv`.
+//! Generates `docs/coverage.md` from a running member, `pd-ctl`, and the reasons in
+//! `tests/data/coverage.tsv`.
 
 use std::collections::BTreeSet;
 

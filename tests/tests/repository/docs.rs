@@ -1,5 +1,5 @@
-//! Checks that all commands, files, links and headings in the documentation exist, and all commands that the health
-//! status suggests.
+//! Checks that all commands, files, links and headings in the documentation exist, and all commands that the
+//! health status suggests.
 
 use std::collections::BTreeSet;
 use std::path::Path;

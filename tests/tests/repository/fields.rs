@@ -1,7 +1,7 @@
 //! Requires a decision for every field of the gRPC calls that PD serves.
 //!
-//! `tests/data/fields.tsv` lists the fields of each message in requests and responses. PD reads or sets them, unless they
-//! have a leading `-`. Those must appear in `docs/fields.md`, which explains why that is safe.
+//! `tests/data/fields.tsv` lists the fields of each message in requests and responses. PD reads or sets them,
+//! unless they have a leading `-`. Those must appear in `docs/fields.md`, which explains why that is safe.
 
 use std::collections::BTreeSet;
 

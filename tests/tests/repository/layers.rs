@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::root;
 
-/// The top-level directories, from the lowest layer to the highest. A crate and its tests may use the crates of lower layers
-/// and those in its own directory, among which cargo already forbids cycles.
+/// The top-level directories, from the lowest layer to the highest. A crate and its tests may use the crates
+/// of lower layers and those in its own directory, among which cargo already forbids cycles.
 const LAYERS: [&[&str]; 7] = [
     &["api", "disk", "input", "proto", "tls"],
     &["dashboard", "pd-client", "raft-core", "scheduler"],
@@ -20,7 +20,8 @@ const LAYERS: [&[&str]; 7] = [
     &["fuzz", "sim", "tests"],
 ];
 
-/// The crates of a pair do not use each other, so that they compile in parallel and a change of one does not rebuild the other.
+/// The crates of a pair do not use each other, so that they compile in parallel and a change of one does not
+/// rebuild the other.
 const SIDE_BY_SIDE: [[&str; 2]; 3] =
     [["pd-grpc", "pd-http"], ["pd-cluster", "pd-front"], ["pd-diagnosis", "pd-front"]];
 

@@ -1,5 +1,5 @@
-//! Compares the metrics of a running group with the table of expected names, the documentation, the alerts and the
-//! Grafana board.
+//! Compares the metrics of a running group with the table of expected names, the documentation, the alerts
+//! and the Grafana board.
 //!
 //! `make generate` updates docs/metrics.md.
 
@@ -14,7 +14,8 @@ use tests::pattern::matches;
 
 use crate::{ensure_page_is_current, root};
 
-/// Metrics that have no sample until something happens, with their kinds and help texts. A scrape leaves them out.
+/// Metrics that have no sample until something happens, with their kinds and help texts. A scrape leaves them
+/// out.
 const MAY_BE_EMPTY: [(&str, &str, &str); 8] = [
     (
         "pd_store_full_in_seconds",
@@ -191,8 +192,8 @@ async fn nothing_is_wrong_anywhere(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the gRPC status of calls is counted correctly. The status is in the trailers, and a call must not count
-/// as cancelled.
+/// Checks that the gRPC status of calls is counted correctly. The status is in the trailers, and a call must
+/// not count as cancelled.
 fn calls_ended_well(text: &str) -> Result<()> {
     let handled = |line: &&str| line.starts_with("grpc_server_handled_total{grpc_type=\"unary\"");
     let heartbeats = text.lines().filter(handled).filter(|line| line.contains("\"StoreHeartbeat\""));
@@ -431,8 +432,8 @@ fn named(text: &str) -> BTreeSet<String> {
     words.filter(is_name).map(str::to_owned).collect()
 }
 
-/// Checks that Prometheus can parse the page. Its remarks about names are ignored, because the names are those of
-/// tikv/pd.
+/// Checks that Prometheus can parse the page. Its remarks about names are ignored, because the names are
+/// those of tikv/pd.
 fn check_with_promtool(text: &str) -> Result<()> {
     if !external::has(&["promtool", "--version"], "prometheus")? {
         return Ok(());

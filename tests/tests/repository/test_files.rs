@@ -1,5 +1,5 @@
-//! Integration tests are modules of a few programs. Cargo silently ignores a file that no `mod` line names, and its tests
-//! would never run.
+//! Integration tests are modules of a few programs. Cargo silently ignores a file that no `mod` line names,
+//! and its tests would never run.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,8 @@ fn every_file_of_a_test_program_is_a_module_of_it() -> Result<()> {
     Ok(())
 }
 
-/// Checks that `parent` declares the files and directories beside it, and returns how many files were checked.
+/// Checks that `parent` declares the files and directories beside it, and returns how many files were
+/// checked.
 fn check_modules(parent: &Path) -> Result<usize> {
     let declarations = std::fs::read_to_string(parent).unwrap_or_default();
     let mut checked = 0;

@@ -30,8 +30,8 @@ fn advice(text: &str) -> Result<Vec<String>> {
     Ok(command.split(' ').map(str::to_owned).collect())
 }
 
-/// With only three stores, none can be removed normally, and the new store is refused while the old one has its
-/// address.
+/// With only three stores, none can be removed normally, and the new store is refused while the old one has
+/// its address.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_lost_its_disk_is_replaced_by_the_advised_command() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 3)).await?;

@@ -1,4 +1,5 @@
-//! A store is ready once its Regions have caught up. A store that was removed for good exits and does not return.
+//! A store is ready once its Regions have caught up. A store that was removed for good exits and does not
+//! return.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,8 @@ async fn a_store_is_ready_once_its_regions_follow_a_leader() -> Result<()> {
     cluster.passed()
 }
 
-/// PD may not know yet which peers need a snapshot, because their leaders report it only in the next regular heartbeat.
+/// PD may not know yet which peers need a snapshot, because their leaders report it only in the next regular
+/// heartbeat.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_needs_snapshots_is_ready_once_it_has_them() -> Result<()> {
     let mut setup = Setup::of_a_test(1, 3);

@@ -34,7 +34,7 @@ async fn safe_point(cluster: &mut Cluster) -> Result<u64> {
     let cluster_id = cluster.client().await?.cluster_id();
     let mut pd = PdClient::connect(cluster.members()[leader].client_url()).await?;
     let header = Some(RequestHeader { cluster_id, ..Default::default() });
-    let answer = pd.get_gc_safe_point(GetGcSafePointRequest { header }).await?.into_inner();
-    ensure!(answer.header.context("a header")?.error.is_none());
-    Ok(answer.safe_point)
+    let response = pd.get_gc_safe_point(GetGcSafePointRequest { header }).await?.into_inner();
+    ensure!(response.header.context("a header")?.error.is_none());
+    Ok(response.safe_point)
 }

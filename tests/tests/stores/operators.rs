@@ -1,5 +1,6 @@
-//! User actions for the planner, on a real group with real stores. Manual operators are executed and recorded. Weights,
-//! limits and schedulers survive a change of leader, pauses do not. A forecast says what a removal moves.
+//! User actions for the planner, on a real group with real stores. Manual operators are executed and
+//! recorded. Weights, limits and schedulers survive a change of leader, pauses do not. A forecast says what a
+//! removal moves.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Placement rules, label rules and affinity groups with real stores: PD moves replicas and splits Regions as they ask,
-//! rejects bad ones, and keeps them when its leader changes.
+//! Placement rules, label rules and affinity groups with real stores: PD moves replicas and splits Regions as
+//! they ask, rejects bad ones, and keeps them when its leader changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,12 +30,12 @@ async fn start() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Sends a change of rules to a member. Returns status and answer.
+/// Sends a change of rules to a member. Returns status and response.
 async fn change(cluster: &Cluster, method: Method, path: &str, body: &Value) -> Result<(u16, String)> {
     ask(cluster, method, &format!("v1/config/{path}"), body).await
 }
 
-/// Sends a request to a member. Returns status and answer.
+/// Sends a request to a member. Returns status and response.
 async fn ask(cluster: &Cluster, method: Method, path: &str, body: &Value) -> Result<(u16, String)> {
     let running = cluster.members().iter().find(|member| member.process().is_running());
     let url = format!("{}/pd/api/{path}", running.context("no member runs")?.client_url());
@@ -62,7 +62,8 @@ async fn rules(cluster: &Cluster) -> Result<Value> {
     Ok(serde_json::from_str(&text)?)
 }
 
-/// Waits until the Region of a key has these voters and learners. Stores are given by their place in [`LABELS`].
+/// Waits until the Region of a key has these voters and learners. Stores are given by their place in
+/// [`LABELS`].
 async fn placed(
     cluster: &Cluster,
     pd: &Client,
@@ -252,8 +253,8 @@ async fn a_rule_that_too_few_stores_match_is_accepted_and_named_everywhere() -> 
     let named = "placement rule t/hdd needs 2 stores, but has only 1 in service; a new store needs disk=hdd";
     let forecast = done(&cluster, Method::POST, "v1/config/rule?dry-run=1", &rule).await?;
     ensure!(forecast.contains(named), "{forecast}");
-    let answer = done(&cluster, Method::POST, "v1/config/rule", &rule).await?;
-    ensure!(answer.contains(&format!("Update rule successfully. Warning: {named}.")), "{answer}");
+    let response = done(&cluster, Method::POST, "v1/config/rule", &rule).await?;
+    ensure!(response.contains(&format!("Update rule successfully. Warning: {named}.")), "{response}");
     let regions: Value =
         serde_json::from_str(&done(&cluster, Method::GET, "v1/regions", &Value::Null).await?)?;
     for path in ["v2/health".to_owned(), format!("v2/why/region/{}", regions["regions"][0]["id"])] {

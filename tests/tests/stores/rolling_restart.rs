@@ -1,5 +1,5 @@
-//! The requests with which tiup and tidb-operator restart stores one after another, on a real group with real stores.
-//! The leaders of a store must leave before it stops, stay away, and return afterwards.
+//! The requests with which tiup and tidb-operator restart stores one after another, on a real group with real
+//! stores. The leaders of a store must leave before it stops, stay away, and return afterwards.
 
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ async fn tiup_restarts_all_members_and_stores() -> Result<()> {
         }
         restart_member(&mut cluster, member).await?;
     }
-    // With this request, tiup tries to let more leaders move while it restarts stores. Like tikv/pd, PD accepts it and
-    // changes nothing, because the route has no such item.
+    // With this request, tiup tries to let more leaders move while it restarts stores. Like tikv/pd, PD
+    // accepts it and changes nothing, because the route has no such item.
     let limits = async |leaders: u64| {
         let limits = json!({"set": {"leader-schedule-limit": leaders}});
         expect(Method::POST, &format!("{api}/config/replication-mode"), &limits, StatusCode::OK).await
@@ -63,7 +63,8 @@ async fn tidb_operator_upgrades_all_members_and_stores_while_pd_fails_over() -> 
     let mut cluster = Cluster::start(Setup::of_a_test(3, 3)).await?;
     let api = format!("{}/pd/api/v1", cluster.members()[0].client_url());
     spread_regions(&api).await?;
-    // tidb-operator begins with the last pod. It transfers leadership away from a pod before it stops that pod.
+    // tidb-operator begins with the last pod. It transfers leadership away from a pod before it stops that
+    // pod.
     for member in (0..3).rev() {
         if cluster.wait_for_pd_leader().await? == member {
             let transferee = if member == 2 { 0 } else { 2 };
@@ -102,7 +103,8 @@ async fn tidb_operator_upgrades_all_members_and_stores_while_pd_fails_over() -> 
         leads_nothing(&api, &address).await?;
 
         let one = format!("{api}/schedulers/{EVICT}-{id}");
-        // If the leader changes meanwhile, the repeated request finds nothing to delete. So only the result is checked.
+        // If the leader changes meanwhile, the repeated request finds nothing to delete. So only the result
+        // is checked.
         http::by_leader(Method::DELETE, &one, "").await?;
         let schedulers = http::get_json(&format!("{api}/schedulers")).await?;
         ensure!(!schedulers.to_string().contains(EVICT), "{schedulers}");

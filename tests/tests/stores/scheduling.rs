@@ -1,5 +1,5 @@
-//! PD schedules real stores while clients use them. Each result is read back from PD and from the stores, and no
-//! acknowledged write is lost.
+//! PD schedules real stores while clients use them. Each result is read back from PD and from the stores, and
+//! no acknowledged write is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -193,8 +193,9 @@ async fn merge_an_emptied_range(loaded: &LoadedCluster) -> Result<()> {
         Ok(())
     })
     .await?;
-    // A low `max-merge-region-keys` cannot protect the writers' Regions instead of a label. Each new leader first reports the deleted
-    // keys again, and a Region that merges just then counts as that large for minutes.
+    // A low `max-merge-region-keys` cannot protect the writers' Regions instead of a label. Each new leader
+    // first reports the deleted keys again, and a Region that merges just then counts as that large for
+    // minutes.
     let label = json!({"id": "writers", "labels": [{"key": "merge_option", "value": "deny"}],
         "rule_type": "key-range", "data": [{"start_key": "", "end_key": hex::encode("x")}]});
     loaded.ask(Method::POST, "v1/config/region-label/rule", label).await?;
@@ -254,8 +255,8 @@ impl LoadedCluster {
         self.ids.iter().position(|id| *id == store).context("an unknown store")
     }
 
-    /// Waits until the Regions meet a condition, and the stores have exactly the replicas and leaders that PD lists. Then it
-    /// waits for more writes. Returns the Regions in the order of their keys.
+    /// Waits until the Regions meet a condition, and the stores have exactly the replicas and leaders that PD
+    /// lists. Then it waits for more writes. Returns the Regions in the order of their keys.
     async fn wait(&self, what: &str, holds: impl Fn(&[PlacedRegion]) -> bool) -> Result<Vec<PlacedRegion>> {
         let regions = eventually(what, TIMEOUT, async || {
             let listed = self.regions_of_pd().await?;

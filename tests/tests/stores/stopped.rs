@@ -1,5 +1,5 @@
-//! A Region's leader is paused, another one takes over and receives a write. After the old leader resumes, it must not
-//! return the old value.
+//! A Region's leader is paused, another one takes over and receives a write. After the old leader resumes, it
+//! must not return the old value.
 
 use anyhow::{Context, Result, ensure};
 use proto::kvrpcpb;
@@ -12,7 +12,7 @@ use tests::writes::{again, stock_raw_client};
 const KEY: &str = "key";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_leader_answers_the_new_value_or_not_leader() -> Result<()> {
+async fn a_stopped_leader_responds_to_the_new_value_or_not_leader() -> Result<()> {
     let cluster = Cluster::start(Setup::of_a_test(1, 3)).await?;
     let pd = cluster.client().await?;
     let client = stock_raw_client(&cluster.endpoints()).await?;
@@ -28,7 +28,7 @@ async fn a_stopped_leader_answers_the_new_value_or_not_leader() -> Result<()> {
     let (region, mut led_by) = (route.region.id, None);
     // The leader may have changed since PD received the last heartbeat.
     let (stopped, connection, request) =
-        eventually("the leader answers while it leads", TIMEOUT, async || {
+        eventually("the leader responds while it leads", TIMEOUT, async || {
             let route = pd.get_region_by_id(region).await?.context("the Region")?;
             let leader = route.leader.context("a leader")?;
             let (store, _) = pd.get_store(leader.store_id).await?;
@@ -47,8 +47,8 @@ async fn a_stopped_leader_answers_the_new_value_or_not_leader() -> Result<()> {
                 ..Default::default()
             };
             let mut direct = TikvClient::new(connection.channel.clone());
-            let answer = direct.raw_get(request.clone()).await?.into_inner();
-            ensure!(answer.value == "old" && answer.region_error.is_none(), "{answer:?}");
+            let response = direct.raw_get(request.clone()).await?.into_inner();
+            ensure!(response.value == "old" && response.region_error.is_none(), "{response:?}");
             Ok((process, connection, request))
         })
         .await?;
@@ -57,21 +57,21 @@ async fn a_stopped_leader_answers_the_new_value_or_not_leader() -> Result<()> {
 
     stopped.process().pause()?;
     again(|| client.put(KEY.to_string(), "new".to_string())).await?;
-    // The request waits in the socket of the paused store. So after it resumes, it may read the request before it
-    // learns of the new leader.
+    // The request waits in the socket of the paused store. So after it resumes, it may read the request
+    // before it learns of the new leader.
     let before = connection.unread()?;
     let question = tokio::spawn(async move { direct.raw_get(request).await });
     connection.arrived(before).await?;
     stopped.process().resume()?;
-    let answer = tokio::time::timeout(TIMEOUT, question).await???.into_inner();
-    match answer.region_error.clone() {
+    let response = tokio::time::timeout(TIMEOUT, question).await???.into_inner();
+    match response.region_error.clone() {
         Some(error) => {
             let not_leader =
-                error.not_leader.with_context(|| format!("the old leader answers {answer:?}"))?;
-            ensure!(not_leader.leader.as_ref() != Some(&leader), "it names itself: {answer:?}");
-            ensure!(answer.value.is_empty(), "a refusal with a value: {answer:?}");
+                error.not_leader.with_context(|| format!("the old leader responds with {response:?}"))?;
+            ensure!(not_leader.leader.as_ref() != Some(&leader), "it names itself: {response:?}");
+            ensure!(response.value.is_empty(), "a refusal with a value: {response:?}");
         }
-        None => ensure!(answer.value == "new", "the old leader answers {answer:?}"),
+        None => ensure!(response.value == "new", "the old leader responds with {response:?}"),
     }
 
     // The old leader serves again as a follower, and every read returns the new value.

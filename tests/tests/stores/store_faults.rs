@@ -36,8 +36,8 @@ async fn a_store_killed_loses_nothing() -> Result<()> {
     cluster.passed()
 }
 
-/// The stores split Regions at 64 KiB, and PD merges them again. So each kill meets merges that have just begun. The stores
-/// keep few log entries, so that a restarted one gets snapshots from after merges.
+/// The stores split Regions at 64 KiB, and PD merges them again. So each kill meets merges that have just
+/// begun. The stores keep few log entries, so that a restarted one gets snapshots from after merges.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stores_killed_during_merges_lose_nothing() -> Result<()> {
     let mut setup = Setup::of_a_test(1, 3);
@@ -110,7 +110,7 @@ async fn after_a_crash_of_everything_the_same_cluster_is_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_without_its_folder_is_refused_until_the_old_one_is_deleted() -> Result<()> {
+async fn a_store_without_its_directory_is_refused_until_the_old_one_is_deleted() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 4)).await?;
     cluster.wait_for_voters(3).await?;
     let client = cluster.client().await?;
@@ -215,7 +215,8 @@ fn operators_replaced_by_joint_changes(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Checks that PD has replaced no peer. It had no reason, because no store was down for long or being removed.
+/// Checks that PD has replaced no peer. It had no reason, because no store was down for long or being
+/// removed.
 fn nothing_replaced(cluster: &Cluster) -> Result<()> {
     for member in cluster.members() {
         let log = member.process().log_text()?;

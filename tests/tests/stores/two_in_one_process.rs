@@ -41,8 +41,8 @@ async fn two_stores_of_a_process_are_two_stores() -> Result<()> {
         .await?;
     println!("{} Regions have peers on both Stores of the process", both.len());
 
-    // A crash takes down both stores, and with them the majority of some Regions. Both return with all acknowledged
-    // data.
+    // A crash takes down both stores, and with them the majority of some Regions. Both return with all
+    // acknowledged data.
     cluster.store(FIRST).kill()?;
     start_stores(&mut cluster)?;
     writers.go_on(WRITES).await?;
@@ -79,7 +79,8 @@ async fn registered(cluster: &Cluster) -> Result<BTreeMap<String, u64>> {
     Ok(stores.into_iter().map(|store| (store.address, store.id)).collect())
 }
 
-/// Returns the Regions of each store, once every Region has all its replicas on the stores that its peers name.
+/// Returns the Regions of each store, once every Region has all its replicas on the stores that its peers
+/// name.
 async fn spread(cluster: &Cluster, ids: &BTreeMap<String, u64>) -> Result<Vec<Vec<HeldRegion>>> {
     let mut held = Vec::new();
     let mut holders: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();

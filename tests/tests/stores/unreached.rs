@@ -12,8 +12,8 @@ async fn named(cluster: &Cluster) -> Result<Option<String>> {
     Ok(found.and_then(|check| check["summary"].as_str()).map(str::to_owned))
 }
 
-/// There are only two stores for three replicas, so PD would otherwise place the third replica of each Region on the
-/// new store at once.
+/// There are only two stores for three replicas, so PD would otherwise place the third replica of each Region
+/// on the new store at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_nobody_reaches_is_named_and_gets_no_replicas() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 2)).await?;

@@ -1,4 +1,5 @@
-//! The server's CPU time for single calls that tools and TiDB make on a large cluster. One client sends one request at a time.
+//! The server's CPU time for single calls that tools and TiDB make on a large cluster. One client sends one
+//! request at a time.
 
 use std::time::{Duration, Instant};
 
@@ -87,7 +88,8 @@ pub async fn measure(plan: &BenchPlan, results: &mut Results) -> Result<()> {
         if has_failed {
             cpu_s_once_idle(server.pid).await;
         }
-        // The heartbeats of all stores cost more than all requests of a cheap call, so they come between two calls.
+        // The heartbeats of all stores cost more than all requests of a cheap call, so they come between two
+        // calls.
         if Instant::now() >= stores_due {
             plan.in_time(streams.report_stores()).await?;
             stores_due = Instant::now() + STORE_HEARTBEAT;

@@ -1,4 +1,5 @@
-//! Compares this build with another `pd-server` or with tikv/pd. The two run in turn, so that both see the same machine.
+//! Compares this build with another `pd-server` or with tikv/pd. The two run in turn, so that both see the
+//! same machine.
 
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -14,8 +15,8 @@ use super::{BenchPlan, OF_HEALTH, of_servers};
 
 /// A median that differs by more than this is marked, in percent.
 const EQUAL_PERCENT_MAX: f64 = 5.0;
-/// The figures that are compared with an older build unless the plan names others. Every released version can be measured
-/// in them.
+/// The figures that are compared with an older build unless the plan names others. Every released version can
+/// be measured in them.
 const COMPARED: [&str; 9] = [
     "tso_requests_pipelined",
     "tso_requests_closed_loop",
@@ -27,8 +28,8 @@ const COMPARED: [&str; 9] = [
     "query_region",
     "http_store_per_s",
 ];
-/// tikv/pd has neither our Region file nor our web page, knows no Region's leader after a restart, and cannot create a
-/// keyspace with a given ID.
+/// tikv/pd has neither our Region file nor our web page, knows no Region's leader after a restart, and cannot
+/// create a keyspace with a given ID.
 const NOT_IN_TIKV_PD: &[&str] = &["region_disk_bytes", "dashboard_tso_ms", "cold_start_1m_ms", "large_"];
 /// These loads take long, so a comparison with tikv/pd includes them only if the plan names them.
 const SLOW: &[&str] = &["etcd_join_1gb", "etcd_leases", "tls_tso_", "tls_connection"];
@@ -43,7 +44,8 @@ struct Side {
     results: Results,
 }
 
-/// Measures both servers `runs` times, and prints the medians. Fails afterwards if this build has failed a load.
+/// Measures both servers `runs` times, and prints the medians. Fails afterwards if this build has failed a
+/// load.
 pub async fn compare(plan: &BenchPlan, other: &Path, runs: NonZeroUsize, writes_page: bool) -> Result<()> {
     let other = other.canonicalize().with_context(|| format!("--beside {}", other.display()))?;
     let mut sides = sides(plan.clone(), &other)?;

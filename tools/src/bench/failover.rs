@@ -25,8 +25,8 @@ pub async fn figure(plan: &BenchPlan) -> Result<Option<Figure>> {
     Ok(Some(Figure { name, value: median_gap_ms(plan).await?, unit, target: Goal::AtMost(1_000.0) }))
 }
 
-/// Kills the leader with `kill -9` five times and returns the median time between the last answer before and the first
-/// answer after a kill, in milliseconds. One request is in flight at a time.
+/// Kills the leader with `kill -9` five times and returns the median time between the last response before
+/// and the first respond after a kill, in milliseconds. One request is in flight at a time.
 async fn median_gap_ms(plan: &BenchPlan) -> Result<f64> {
     let mut cluster = plan.prepare(Setup::new(3, 0))?;
     cluster.start_members()?;
@@ -54,11 +54,11 @@ async fn gap_ms(cluster: &mut Cluster) -> Result<f64> {
     let asking = tokio::spawn(async move {
         let started = Instant::now();
         let (mut last, mut longest, mut kill) = (started, Duration::ZERO, Some(kill));
-        // Ends once there was a gap and answers arrive again.
+        // Ends once there was a gap and responses arrive again.
         loop {
-            let answered = client.get_timestamp().await.is_ok();
+            let responded = client.get_timestamp().await.is_ok();
             let now = Instant::now();
-            if answered {
+            if responded {
                 if kill.is_none() {
                     longest = longest.max(now - last);
                 }

@@ -17,8 +17,9 @@ use tonic::transport::Channel;
 use super::latency::{self, SHORT_ROUND, WARM_UP};
 use super::report::{Figure, short};
 
-/// A flood that gets fewer items per second than this, and also keeps the server less busy than `CORES_MIN`, has hardly run,
-/// so its figures would look too good. Either suffices, because tikv/pd sends nothing of a list until it has built all of it.
+/// A flood that gets fewer items per second than this, and also keeps the server less busy than `CORES_MIN`,
+/// has hardly run, so its figures would look too good. Either suffices, because tikv/pd sends nothing of a
+/// list until it has built all of it.
 const RATE_MIN: f64 = 2_000.0;
 const CORES_MIN: f64 = 0.5;
 /// How often the flooding client requests a timestamp. It does not wait for the previous one.
@@ -71,8 +72,8 @@ impl Flood {
         });
     }
 
-    /// Returns the period of each request for a timestamp. Those that still wait count until now, so that the slowest are
-    /// not left out.
+    /// Returns the period of each request for a timestamp. Those that still wait count until now, so that the
+    /// slowest are not left out.
     fn timestamp_requests(&self) -> Vec<Range<Instant>> {
         let mut requests = Vec::new();
         for times in &self.timestamps {
@@ -93,8 +94,9 @@ impl Flood {
     }
 }
 
-/// Measures the p99 latency of timestamps during a flood: first that of another client, and then that of the flooding
-/// client if it requests any. `names` are those of the figures, and `items` says what the flood counts.
+/// Measures the p99 latency of timestamps during a flood: first that of another client, and then that of the
+/// flooding client if it requests any. `names` are those of the figures, and `items` says what the flood
+/// counts.
 pub async fn figures(
     server: &BenchedServer,
     length: Duration,

@@ -1,5 +1,5 @@
-//! Questions that people ask during an incident: the health status, the map of the key space, the loss of a store and
-//! the reasons of the planner. Each must be cheap for the server, whatever the number of Regions.
+//! Questions that people ask during an incident: the health status, the map of the key space, the loss of a
+//! store and the reasons of the planner. Each must be cheap for the server, whatever the number of Regions.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! Region heartbeats in three kinds of rounds: all Regions are new, only their counters change, or a tenth of them
-//! changed.
+//! Region heartbeats in three kinds of rounds: all Regions are new, only their counters change, or a tenth of
+//! them changed.
 
 use std::time::{Duration, Instant};
 
@@ -47,9 +47,9 @@ impl Streams {
             let mut client = PdClient::new(server.channel().await?);
             responses.spawn(async move {
                 let ended = async {
-                    let mut answers = client.region_heartbeat(ReceiverStream::new(queue)).await?.into_inner();
+                    let mut replies = client.region_heartbeat(ReceiverStream::new(queue)).await?.into_inner();
                     // PD's commands are read and ignored, since these stores do not exist.
-                    while answers.message().await?.is_some() {}
+                    while replies.message().await?.is_some() {}
                     Ok::<(), tonic::Status>(())
                 };
                 if let Err(status) = ended.await {
@@ -70,7 +70,8 @@ impl Streams {
         })
     }
 
-    /// Sends a heartbeat of each store now, and no more by itself. The caller can then keep them out of its measurements.
+    /// Sends a heartbeat of each store now, and no more by itself. The caller can then keep them out of its
+    /// measurements.
     pub async fn report_stores(&mut self) -> Result<()> {
         self.store_heartbeats.abort_all();
         let mut client = PdClient::new(self.server.channel().await?);
@@ -80,8 +81,9 @@ impl Streams {
         Ok(())
     }
 
-    /// Sends one heartbeat for every Region, and waits until PD shows the last one of each stream, has written the changes
-    /// to its file and has sent them to its followers. Returns heartbeats per second of the server's CPU time.
+    /// Sends one heartbeat for every Region, and waits until PD shows the last one of each stream, has
+    /// written the changes to its file and has sent them to its followers. Returns heartbeats per second of
+    /// the server's CPU time.
     pub async fn round(&mut self, changed: bool) -> Result<f64> {
         let cpu_before = cpu_s(self.server.pid);
         self.report_regions(changed).await?;
@@ -153,15 +155,15 @@ pub async fn register_stores(server: &BenchedServer, cluster: ClusterSize) -> Re
     Ok(client)
 }
 
-/// Keeps sending store heartbeats as real stores do. Without them, PD would see all Regions lose their quorum during
-/// the measurement.
+/// Keeps sending store heartbeats as real stores do. Without them, PD would see all Regions lose their quorum
+/// during the measurement.
 async fn send_store_heartbeats(mut client: PdClient<Channel>, server: BenchedServer, cluster: ClusterSize) {
     let mut beat = tokio::time::interval(STORE_HEARTBEAT);
     loop {
         beat.tick().await;
         for id in 1..=cluster.stores + cluster.empty_stores {
             if let Err(error) = client.store_heartbeat(store_heartbeat(&server, cluster, id)).await {
-                eprintln!("store {id} does not answer: {error}");
+                eprintln!("store {id} does not respond: {error}");
             }
         }
     }
@@ -207,6 +209,6 @@ async fn bootstrap(
     };
     let request =
         BootstrapRequest { header: server.header(), store: Some(cluster.store(1)?), region: Some(region) };
-    let answer = client.bootstrap(request).await?.into_inner();
-    check("Bootstrap", answer.header.as_ref()).context("bootstrap the invented cluster")
+    let response = client.bootstrap(request).await?.into_inner();
+    check("Bootstrap", response.header.as_ref()).context("bootstrap the invented cluster")
 }

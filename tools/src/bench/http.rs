@@ -17,30 +17,30 @@ use tokio::task::JoinSet;
 /// Concurrent callers. Each keeps its own connection open.
 const CALLERS: usize = 16;
 
-/// Returns answers per second of the server's CPU time.
+/// Returns responses per second of the server's CPU time.
 pub async fn per_cpu_s(server: &BenchedServer, length: Duration) -> Result<f64> {
-    let answered = Arc::new(AtomicU64::new(0));
+    let responded = Arc::new(AtomicU64::new(0));
     let cpu_before = cpu_s(server.pid);
     let end = Instant::now() + length;
     let mut callers = JoinSet::new();
     for _ in 0..CALLERS {
-        callers.spawn(ask(server.address.clone(), end, answered.clone()));
+        callers.spawn(ask(server.address.clone(), end, responded.clone()));
     }
     while let Some(caller) = callers.join_next().await {
         caller??;
     }
-    Ok(answered.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
+    Ok(responded.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
 }
 
-async fn ask(address: String, end: Instant, answered: Arc<AtomicU64>) -> Result<()> {
+async fn ask(address: String, end: Instant, responded: Arc<AtomicU64>) -> Result<()> {
     let client: Client<HttpConnector, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
     let url: hyper::Uri = format!("http://{address}/pd/api/v1/store/1").parse()?;
     while Instant::now() < end {
-        let answer = client.get(url.clone()).await?;
-        let status = answer.status();
-        let body = answer.into_body().collect().await?.to_bytes();
+        let response = client.get(url.clone()).await?;
+        let status = response.status();
+        let body = response.into_body().collect().await?.to_bytes();
         ensure!(status.is_success() && body.starts_with(b"{\n  \"store\""), "{status}: {body:?}");
-        answered.fetch_add(1, Ordering::Relaxed);
+        responded.fetch_add(1, Ordering::Relaxed);
     }
     Ok(())
 }

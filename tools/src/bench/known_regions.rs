@@ -62,7 +62,7 @@ pub async fn measure(plan: &BenchPlan, results: &mut Results) -> Result<()> {
 
     let killed = Instant::now();
     cluster.member(leader).kill()?;
-    let next = first_answer(&cluster, server.cluster_id, &wanted).await?;
+    let next = first_response(&cluster, server.cluster_id, &wanted).await?;
     add(LOOKUP, killed, 1_000.0);
     drop(streams);
     let next = &cluster.members()[next];
@@ -81,19 +81,19 @@ pub async fn measure(plan: &BenchPlan, results: &mut Results) -> Result<()> {
     }
     let started = Instant::now();
     cluster.start_members()?;
-    first_answer(&cluster, server.cluster_id, &wanted).await?;
+    first_response(&cluster, server.cluster_id, &wanted).await?;
     add(COLD_START, started, 1_000.0);
     Ok(())
 }
 
-/// Waits until the followers have all Regions. A follower that lacks some refuses to answer lookups.
+/// Waits until the followers have all Regions. A follower that lacks some refuses to respond to lookups.
 pub async fn all_followed(cluster: &Cluster, leader: usize, cluster_id: u64, wanted: &Region) -> Result<()> {
     let followers = cluster.members().iter().enumerate().filter(|(index, _)| *index != leader);
     for (_, member) in followers {
         let server = asked(member, cluster_id);
         eventually("the Regions at a follower", LIMIT, async || {
             ensure!(
-                names_leader(&server, wanted, FollowerAnswers::Allowed).await?,
+                names_leader(&server, wanted, FollowerResponses::Allowed).await?,
                 "it does not know the Region"
             );
             Ok(())
@@ -110,13 +110,13 @@ async fn all_written(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Asks all members for one key. Returns the first member that answers with the Region and its leader.
-pub async fn first_answer(cluster: &Cluster, cluster_id: u64, wanted: &Region) -> Result<usize> {
+/// Asks all members for one key. Returns the first member that responds with the Region and its leader.
+pub async fn first_response(cluster: &Cluster, cluster_id: u64, wanted: &Region) -> Result<usize> {
     let mut asking = JoinSet::new();
     for (index, member) in cluster.members().iter().enumerate() {
         let (server, wanted) = (asked(member, cluster_id), wanted.clone());
         asking.spawn(async move {
-            while !names_leader(&server, &wanted, FollowerAnswers::Refused).await.unwrap_or(false) {
+            while !names_leader(&server, &wanted, FollowerResponses::Refused).await.unwrap_or(false) {
                 tokio::time::sleep(POLL).await;
             }
             index
@@ -134,23 +134,23 @@ fn asked(member: &Member, cluster_id: u64) -> BenchedServer {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum FollowerAnswers {
+enum FollowerResponses {
     Allowed,
     Refused,
 }
 
-async fn names_leader(server: &BenchedServer, wanted: &Region, followers: FollowerAnswers) -> Result<bool> {
+async fn names_leader(server: &BenchedServer, wanted: &Region, followers: FollowerResponses) -> Result<bool> {
     let mut request = tonic::Request::new(GetRegionRequest {
         header: server.header(),
         region_key: wanted.start_key.clone(),
         ..Default::default()
     });
-    if followers == FollowerAnswers::Allowed {
+    if followers == FollowerResponses::Allowed {
         request.metadata_mut().insert("pd-allow-follower-handle", MetadataValue::from_static("true"));
     }
-    let answer = PdClient::new(server.channel().await?).get_region(request).await?.into_inner();
-    Ok(answer.region.is_some_and(|region| region.id == wanted.id)
-        && answer.leader.as_ref() == wanted.peers.first())
+    let response = PdClient::new(server.channel().await?).get_region(request).await?.into_inner();
+    Ok(response.region.is_some_and(|region| region.id == wanted.id)
+        && response.leader.as_ref() == wanted.peers.first())
 }
 
 /// Waits until an operator exists, which shows that balancing has begun.

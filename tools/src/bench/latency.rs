@@ -17,15 +17,17 @@ use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-/// Rounds without and with the load alternate. If they are this short, other work on the machine affects both equally.
+/// Rounds without and with the load alternate. If they are this short, other work on the machine affects both
+/// equally.
 pub const SHORT_ROUND: Duration = Duration::from_millis(500);
 /// Unmeasured time before each round, because a real load does not restart this often.
 pub const WARM_UP: Duration = Duration::from_millis(150);
 /// Pause between two timestamp requests, so that the client itself causes hardly any load.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Returns the p99 latency of another client's timestamps under a load, in ms, and prints it next to that without the load.
-/// `start` returns when the load has begun, and `end` when it is over. Both latencies are measured for `length`.
+/// Returns the p99 latency of another client's timestamps under a load, in ms, and prints it next to that
+/// without the load. `start` returns when the load has begun, and `end` when it is over. Both latencies are
+/// measured for `length`.
 pub async fn tso_p99_ms<L>(
     server: &BenchedServer,
     length: Duration,
@@ -44,7 +46,8 @@ pub async fn tso_p99_ms<L>(
     tso_p99_ms_during(server, length, rounds, name, load).await
 }
 
-/// Like [`tso_p99_ms`], for a load that returns the period in which it ran. `length` is that of all rounds without load.
+/// Like [`tso_p99_ms`], for a load that returns the period in which it ran. `length` is that of all rounds
+/// without load.
 pub async fn tso_p99_ms_during(
     server: &BenchedServer,
     length: Duration,
@@ -53,7 +56,8 @@ pub async fn tso_p99_ms_during(
     load: impl AsyncFn() -> Result<Range<Instant>>,
 ) -> Result<f64> {
     let (mut quiet, mut busy) = (Vec::new(), Vec::new());
-    // The stream is open before the load begins. Otherwise its connection would wait for the load, and miss it.
+    // The stream is open before the load begins. Otherwise its connection would wait for the load, and miss
+    // it.
     let (opened, is_open) = oneshot::channel();
     let server = server.clone();
     let probe = spawn_blocking(move || {
@@ -83,8 +87,8 @@ pub fn p99_ms_within(requests: &[Range<Instant>], periods: &[Range<Instant>], wh
     Ok(p99)
 }
 
-/// Runs a task of the load, and offers the CPU to other threads before each of its steps. Linux sometimes runs an idle thread
-/// although others wait, and then leaves it the CPU until the next timer tick.
+/// Runs a task of the load, and offers the CPU to other threads before each of its steps. Linux sometimes
+/// runs an idle thread although others wait, and then leaves it the CPU until the next timer tick.
 pub async fn giving_way<T>(task: impl Future<Output = T>) -> T {
     let mut task = pin!(task);
     poll_fn(|context| {
@@ -102,8 +106,9 @@ async fn round(length: Duration) -> Range<Instant> {
     began..Instant::now()
 }
 
-/// Runs the tasks and connections that `load` starts on threads that give way to all others at once. Real clients have CPUs
-/// of their own. Here they share them with the server and the probe, which must not wait for the work of a client.
+/// Runs the tasks and connections that `load` starts on threads that give way to all others at once. Real
+/// clients have CPUs of their own. Here they share them with the server and the probe, which must not wait
+/// for the work of a client.
 async fn on_idle_cpus<T>(load: impl Future<Output = Result<T>>) -> Result<T> {
     // The threads of a runtime inherit the policy of the thread that creates it, so that must be a new one.
     let (created, threads) = oneshot::channel();
@@ -132,8 +137,8 @@ impl Drop for LoadThreads {
     }
 }
 
-/// Gives the current thread the policy `SCHED_IDLE`, and starts a runtime. A high nice value is not enough, because such a
-/// thread keeps its CPU for some milliseconds.
+/// Gives the current thread the policy `SCHED_IDLE`, and starts a runtime. A high nice value is not enough,
+/// because such a thread keeps its CPU for some milliseconds.
 fn idle_threads() -> Result<Runtime> {
     let link = std::fs::read_link("/proc/thread-self")?;
     let id = link.file_name().context("/proc/thread-self names no thread")?;
@@ -142,8 +147,8 @@ fn idle_threads() -> Result<Runtime> {
     Ok(Builder::new_multi_thread().enable_all().build()?)
 }
 
-/// Requests timestamps one after the other, and returns begin and end of each request. Once the stream is open, `opened` gets
-/// a value whose drop ends the requests.
+/// Requests timestamps one after the other, and returns begin and end of each request. Once the stream is
+/// open, `opened` gets a value whose drop ends the requests.
 async fn ask(
     server: &BenchedServer,
     opened: oneshot::Sender<oneshot::Receiver<()>>,

@@ -1,5 +1,5 @@
-//! `GET /pd/api/v1/regions` with all Regions. PD must stream the list with little extra memory and serve timestamps
-//! meanwhile, also if a client reads the list all the time.
+//! `GET /pd/api/v1/regions` with all Regions. PD must stream the list with little extra memory and serve
+//! timestamps meanwhile, also if a client reads the list all the time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,8 +23,8 @@ const READERS: usize = 4;
 /// Longest allowed latency of a timestamp while the list is read.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Measures time and memory of one list. The server must know `cluster` and must not have sent the list before, because
-/// an allocator would keep the memory of an earlier list.
+/// Measures time and memory of one list. The server must know `cluster` and must not have sent the list
+/// before, because an allocator would keep the memory of an earlier list.
 pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec<Figure>> {
     let stop = Arc::new(AtomicBool::new(false));
     let clock = tokio::spawn(timestamps(server.clone(), stop.clone()));
@@ -80,9 +80,9 @@ async fn read_again(server: BenchedServer, cluster: ClusterSize, bytes: Arc<Atom
 async fn read(server: &BenchedServer, cluster: ClusterSize, bytes: &AtomicU64) -> Result<()> {
     let client = Client::builder(TokioExecutor::new()).build_http::<Empty<bytes::Bytes>>();
     let url = format!("http://{}/pd/api/v1/regions", server.address).parse()?;
-    let answer = client.get(url).await?;
-    ensure!(answer.status().is_success(), "{}", answer.status());
-    let mut body = answer.into_body();
+    let response = client.get(url).await?;
+    ensure!(response.status().is_success(), "{}", response.status());
+    let mut body = response.into_body();
     let head = format!("{{\"count\":{},", cluster.regions);
     let (mut begun, mut last) = (Vec::new(), Vec::new());
     while let Some(frame) = body.frame().await {

@@ -23,21 +23,21 @@ pub const FLOODS: [(Connections, &[&str]); 2] = [
     (Connections::Mixed, &["flood_mixed_lookups_ms", "flood_mixed_lookups_own_ms"]),
 ];
 
-/// Returns lookups per second of the server's CPU time. Fails if a response has a different Region than the key belongs
-/// to.
+/// Returns lookups per second of the server's CPU time. Fails if a response has a different Region than the
+/// key belongs to.
 pub async fn per_cpu_s(server: &BenchedServer, cluster: ClusterSize, length: Duration) -> Result<f64> {
-    let (answered, mut callers) = (Arc::<AtomicU64>::default(), JoinSet::new());
+    let (responded, mut callers) = (Arc::<AtomicU64>::default(), JoinSet::new());
     let (cpu_before, end) = (cpu_s(server.pid), Instant::now() + length);
     for connection in 0..CONNECTIONS {
         let client = PdClient::new(server.channel().await?);
         for seed in seeds(connection) {
-            callers.spawn(look_up(client.clone(), server.clone(), cluster, seed, end, answered.clone()));
+            callers.spawn(look_up(client.clone(), server.clone(), cluster, seed, end, responded.clone()));
         }
     }
     while let Some(caller) = callers.join_next().await {
         caller??;
     }
-    Ok(answered.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
+    Ok(responded.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
 }
 
 /// Measures timestamps while a client looks up Regions as fast as it can.
@@ -75,18 +75,19 @@ async fn look_up(
     cluster: ClusterSize,
     seed: u64,
     end: Instant,
-    answered: Arc<AtomicU64>,
+    responded: Arc<AtomicU64>,
 ) -> Result<()> {
     let mut state = seed;
     while Instant::now() < end {
-        // A linear congruential generator with Knuth's MMIX constants. It is cheap, and every run uses the same keys.
+        // A linear congruential generator with Knuth's MMIX constants. It is cheap, and every run uses the
+        // same keys.
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let i = (state >> 33) % (cluster.regions - 1) + 1;
         let request =
             GetRegionRequest { header: server.header(), region_key: cluster.key(i), ..Default::default() };
         let found = client.get_region(request).await?.into_inner().region.map_or(0, |region| region.id);
         ensure!(found == cluster.id(i), "key of Region {} led to Region {found}", cluster.id(i));
-        answered.fetch_add(1, Ordering::Relaxed);
+        responded.fetch_add(1, Ordering::Relaxed);
     }
     Ok(())
 }

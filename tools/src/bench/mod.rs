@@ -1,6 +1,6 @@
-//! Benchmarks of the hot paths, measured from outside on a real server. Figures are per second of the server's own CPU
-//! time, so that they do not depend on how much of the machine the load generator uses. `planner` needs no
-//! server.
+//! Benchmarks of the hot paths, measured from outside on a real server. Figures are per second of the
+//! server's own CPU time, so that they do not depend on how much of the machine the load generator uses.
+//! `planner` needs no server.
 
 mod api_client;
 mod bad_days;
@@ -197,8 +197,8 @@ async fn reads(plan: &BenchPlan, server: &BenchedServer, cluster: Invented, resu
     }
 }
 
-/// Starts a group with scheduling halted, so that the simulated stores get no commands. Returns the group and its
-/// leader.
+/// Starts a group with scheduling halted, so that the simulated stores get no commands. Returns the group and
+/// its leader.
 async fn group(plan: &BenchPlan, members: usize) -> Result<(Cluster, BenchedServer)> {
     let mut setup = Setup::new(members, 0);
     setup.pd_toml = "[schedule]\nhalt-scheduling = true\n".into();

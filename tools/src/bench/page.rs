@@ -1,4 +1,5 @@
-//! Writes the comparison with tikv/pd into the manual, so that nobody copies a figure by hand or leaves out a lost one.
+//! Writes the comparison with tikv/pd into the manual, so that nobody copies a figure by hand or leaves out a
+//! lost one.
 
 use std::path::Path;
 
@@ -40,7 +41,10 @@ pub(super) fn write(figures: &[Compared]) -> Result<()> {
     for (page, rows) in [("README.md", &rows[..README_ROWS]), ("docs/performance.md", &rows)] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
         let text = with_table(&std::fs::read_to_string(&path)?, rows);
-        std::fs::write(path, text.with_context(|| format!("{page} has no table that begins with\n{HEADER}"))?)?;
+        std::fs::write(
+            path,
+            text.with_context(|| format!("{page} has no table that begins with\n{HEADER}"))?,
+        )?;
     }
     Ok(())
 }

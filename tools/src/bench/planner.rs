@@ -1,5 +1,6 @@
-//! Figures of the planner alone: memory, CPU time, and how good its plans are. The simulated cluster of the planner's own
-//! tests plays the stores, so no server runs. Two runs make the same plans, which the printed checksums show.
+//! Figures of the planner alone: memory, CPU time, and how good its plans are. The simulated cluster of the
+//! planner's own tests plays the stores, so no server runs. Two runs make the same plans, which the printed
+//! checksums show.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Instant;
@@ -98,8 +99,8 @@ impl SimulatedRegions {
         RegionPlace { class, leader: in_class % STORES_PER_CLASS, round: in_class / STORES_PER_CLASS }
     }
 
-    /// The stores of a Region, its leader's first, and its size in MiB. Each store of a class has the same number of replicas
-    /// and leaders.
+    /// The stores of a Region, its leader's first, and its size in MiB. Each store of a class has the same
+    /// number of replicas and leaders.
     fn placement(self, nth: u64) -> (Vec<u64>, u64) {
         let RegionPlace { class, leader, round } = self.place(nth);
         // The followers are 1 to 99 and 100 to 196 stores further.
@@ -220,7 +221,8 @@ fn quiet(cluster: &mut SimCluster) -> [Figure; 2] {
     ]
 }
 
-/// Calls `tick` for the `nth` time, and returns how many seconds it took. Now and then, the stores send heartbeats after it.
+/// Calls `tick` for the `nth` time, and returns how many seconds it took. Now and then, the stores send
+/// heartbeats after it.
 fn tick_s(cluster: &mut SimCluster, nth: usize) -> f64 {
     cluster.now = cluster.now.after_ms(TICK_MS);
     let began = Instant::now();
@@ -262,7 +264,8 @@ fn heartbeat_us(cluster: &mut SimCluster, report: &RegionReport) -> Result<f64> 
     Ok(began.elapsed().as_secs_f64() * 1e6)
 }
 
-/// Heartbeats with a new epoch. The planner changes its index, and finds that each Region still satisfies its rules.
+/// Heartbeats with a new epoch. The planner changes its index, and finds that each Region still satisfies its
+/// rules.
 fn check_one(cluster: &mut SimCluster, count: u64) -> Result<Figure> {
     println!("planner: {CHANGED_REGIONS} Regions change");
     let mut took_us = 0.0;
@@ -274,8 +277,8 @@ fn check_one(cluster: &mut SimCluster, count: u64) -> Result<Figure> {
     Ok(Figure { name: "planner_check_one_us", value, unit: "us, mean", target: Goal::AtMost(10.0) })
 }
 
-/// Heartbeats that lack a follower. The planner chooses a store for a new one, and starts the operator. The simulated stores
-/// learn nothing of this, so they cannot run afterwards.
+/// Heartbeats that lack a follower. The planner chooses a store for a new one, and starts the operator. The
+/// simulated stores learn nothing of this, so they cannot run afterwards.
 fn decision(cluster: &mut SimCluster, count: u64) -> Result<Figure> {
     println!("planner: {CHANGED_REGIONS} Regions lose a replica");
     // No time passes, so store limits would soon refuse each store.

@@ -20,22 +20,22 @@ const IN_FLIGHT: usize = 4;
 /// Keys per message, about as many as a client batches under load.
 const KEYS: u64 = 512;
 
-/// Returns lookups per second of the server's CPU time. Fails if a response has a different Region than the key belongs
-/// to.
+/// Returns lookups per second of the server's CPU time. Fails if a response has a different Region than the
+/// key belongs to.
 pub async fn per_cpu_s(server: &BenchedServer, cluster: ClusterSize, length: Duration) -> Result<f64> {
-    let answered = Arc::new(AtomicU64::new(0));
+    let responded = Arc::new(AtomicU64::new(0));
     let cpu_before = cpu_s(server.pid);
     let end = Instant::now() + length;
     let mut streams = JoinSet::new();
     for stream in 0..STREAMS {
         let client = PdClient::new(server.channel().await?);
         let keys = RandomKeys { cluster, state: stream * 7_919 + 1 };
-        streams.spawn(look_up(client, server.clone(), keys, end, answered.clone()));
+        streams.spawn(look_up(client, server.clone(), keys, end, responded.clone()));
     }
     while let Some(stream) = streams.join_next().await {
         stream??;
     }
-    Ok(answered.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
+    Ok(responded.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
 }
 
 async fn look_up(
@@ -43,7 +43,7 @@ async fn look_up(
     server: BenchedServer,
     mut keys: RandomKeys,
     end: Instant,
-    answered: Arc<AtomicU64>,
+    responded: Arc<AtomicU64>,
 ) -> Result<()> {
     // Expected Region IDs of the requests in flight, in the order of the responses.
     let mut waiting = std::collections::VecDeque::new();
@@ -53,11 +53,11 @@ async fn look_up(
         waiting.push_back(ids);
         ask.send(request).await?;
     }
-    let mut answers = client.query_region(ReceiverStream::new(asked)).await?.into_inner();
+    let mut responses = client.query_region(ReceiverStream::new(asked)).await?.into_inner();
     while let Some(ids) = waiting.pop_front() {
-        let answer = answers.message().await?.context("the server closed the stream")?;
-        ensure!(answer.key_id_map == ids, "keys led to other Regions");
-        answered.fetch_add(KEYS, Ordering::Relaxed);
+        let response = responses.message().await?.context("the server closed the stream")?;
+        ensure!(response.key_id_map == ids, "keys led to other Regions");
+        responded.fetch_add(KEYS, Ordering::Relaxed);
         if Instant::now() < end {
             let (ids, request) = keys.message(&server);
             waiting.push_back(ids);

@@ -25,14 +25,14 @@ pub struct ClusterSize {
 }
 
 impl ClusterSize {
-    /// Returns by how much the targets of some figures are raised. They are for 1 million Regions, and the work for them
-    /// may grow with their number, but not faster.
+    /// Returns by how much the targets of some figures are raised. They are for 1 million Regions, and the
+    /// work for them may grow with their number, but not faster.
     pub fn scale(&self) -> f64 {
         (self.regions as f64 / 1e6).max(1.0)
     }
 
-    /// Returns the start key of Region number `i`. It is empty for the first Region, and for `i == regions` as the end
-    /// of the last.
+    /// Returns the start key of Region number `i`. It is empty for the first Region, and for `i == regions`
+    /// as the end of the last.
     pub fn key(&self, i: u64) -> Bytes {
         if i == 0 || i == self.regions { Bytes::new() } else { format!("t{i:019}").into() }
     }

@@ -42,7 +42,8 @@ impl FigureTarget {
     }
 }
 
-/// The figures of a server, and the reasons why loads have failed. A failure does not affect the loads after it.
+/// The figures of a server, and the reasons why loads have failed. A failure does not affect the loads after
+/// it.
 #[derive(Default)]
 pub struct Results {
     pub figures: Vec<Figure>,

@@ -1,5 +1,5 @@
-//! Time of one change of a table's placement bundle or label rule, as TiDB's DDL makes it, while the number of tables that
-//! have both grows.
+//! Time of one change of a table's placement bundle or label rule, as TiDB's DDL makes it, while the number
+//! of tables that have both grows.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -60,7 +60,8 @@ async fn median_ms(address: &str, change: Change, tables: u64) -> Result<f64> {
     percentile(&mut times, 50)
 }
 
-/// Gives the tables with these numbers a bundle and a label rule. They have every second ID, which leaves room for changes.
+/// Gives the tables with these numbers a bundle and a label rule. They have every second ID, which leaves
+/// room for changes.
 pub async fn fill(address: &str, numbers: Range<u64>) -> Result<()> {
     let client = ApiClient::new(address);
     for first in numbers.clone().step_by(TABLES_PER_REQUEST as usize) {

@@ -20,23 +20,25 @@ use super::{BenchPlan, latency};
 
 const OF_CPU: &[&str] = &["tls_tso_pipelined_ratio", "tls_tso_closed_loop_ratio", "tls_connection_cpu_ms"];
 const OF_RECONNECTS: &[&str] = &["tls_reconnect_s", "flood_tls_reconnect_ms"];
-/// Rounds with and without TLS alternate. They are short, so that other work on the machine affects both equally.
+/// Rounds with and without TLS alternate. They are short, so that other work on the machine affects both
+/// equally.
 const ROUND: Duration = Duration::from_millis(500);
 /// How often all clients connect.
 const RECONNECTS: u32 = 3;
 /// Connections whose CPU time is measured, one after the other.
 const CONNECTIONS: u32 = 1_000;
 const CLIENTS: u64 = 10_000;
-/// Descriptors that the server needs per client. It uses half of them for clients, and three quarters of these for one address.
+/// Descriptors that the server needs per client. It uses half of them for clients, and three quarters of
+/// these for one address.
 const DESCRIPTORS_PER_CLIENT: u64 = 3;
 /// Pause of a client whose connection has failed.
 const RETRY: Duration = Duration::from_millis(100);
 /// Time in which the server frees closed connections.
 const CLOSED_WITHIN: Duration = Duration::from_secs(1);
 
-/// A request that each member answers itself, and the beginning of its response.
+/// A request that each member serves itself, and the beginning of its response.
 const REQUEST: &[u8] = b"GET /pd/api/v1/ping HTTP/1.1\r\nhost: pd\r\n\r\n";
-const ANSWER: &[u8; 12] = b"HTTP/1.1 200";
+const RESPONSE: &[u8; 12] = b"HTTP/1.1 200";
 
 pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
@@ -112,14 +114,14 @@ async fn connection_cpu_ms(server: &BenchedServer) -> Result<f64> {
     Ok((cpu_s(server.pid) - before) * 1_000.0 / f64::from(CONNECTIONS))
 }
 
-/// Opens a connection, and waits until a request is answered on it.
+/// Opens a connection, and waits until a request is served on it.
 async fn connect(server: &BenchedServer) -> Result<Stream> {
     let mut stream = server.tls.connect(&server.address, Protocol::Http1).await?;
     stream.write_all(REQUEST).await?;
     stream.flush().await?;
-    let mut answer = [0; ANSWER.len()];
-    stream.read_exact(&mut answer).await?;
-    ensure!(answer == *ANSWER, "the answer begins with {:?}", String::from_utf8_lossy(&answer));
+    let mut response = [0; RESPONSE.len()];
+    stream.read_exact(&mut response).await?;
+    ensure!(response == *RESPONSE, "the response begins with {:?}", String::from_utf8_lossy(&response));
     Ok(stream)
 }
 

@@ -1,4 +1,5 @@
-//! Timestamps in two patterns: many requests in flight on few streams, and one request at a time on many streams.
+//! Timestamps in two patterns: many requests in flight on few streams, and one request at a time on many
+//! streams.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,10 +28,10 @@ pub struct Shape {
     pub count: u32,
 }
 
-/// Returns answered requests per second of the server's CPU time. Fails if a timestamp on any stream is lower than the
-/// one before.
+/// Returns served requests per second of the server's CPU time. Fails if a timestamp on any stream is lower
+/// than the one before.
 pub async fn requests_per_cpu_s(server: &BenchedServer, shape: Shape, length: Duration) -> Result<f64> {
-    let answered = Arc::new(AtomicU64::new(0));
+    let responded = Arc::new(AtomicU64::new(0));
     let mut clients = Vec::new();
     for _ in 0..shape.streams {
         clients.push(PdClient::new(server.channel().await?));
@@ -39,12 +40,12 @@ pub async fn requests_per_cpu_s(server: &BenchedServer, shape: Shape, length: Du
     let end = Instant::now() + length;
     let mut streams = JoinSet::new();
     for client in clients {
-        streams.spawn(ask(client, server.cluster_id, shape, end, answered.clone()));
+        streams.spawn(ask(client, server.cluster_id, shape, end, responded.clone()));
     }
     while let Some(stream) = streams.join_next().await {
         stream??;
     }
-    Ok(answered.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
+    Ok(responded.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
 }
 
 async fn ask(
@@ -52,7 +53,7 @@ async fn ask(
     cluster_id: u64,
     shape: Shape,
     end: Instant,
-    answered: Arc<AtomicU64>,
+    responded: Arc<AtomicU64>,
 ) -> Result<()> {
     let request = TsoRequest {
         header: Some(RequestHeader { cluster_id, ..Default::default() }),
@@ -63,14 +64,14 @@ async fn ask(
     for _ in 0..shape.in_flight {
         ask.send(request.clone()).await?;
     }
-    let mut answers = client.tso(ReceiverStream::new(asked)).await?.into_inner();
+    let mut responses = client.tso(ReceiverStream::new(asked)).await?.into_inner();
     let mut last = 0_i64;
-    while let Some(answer) = answers.message().await? {
-        let stamp = answer.timestamp.context("an answer without a timestamp")?;
+    while let Some(response) = responses.message().await? {
+        let stamp = response.timestamp.context("a response without a timestamp")?;
         let highest = (stamp.physical << 18) + stamp.logical;
-        ensure!(highest - i64::from(answer.count) >= last, "timestamps fell back: {highest} after {last}");
+        ensure!(highest - i64::from(response.count) >= last, "timestamps fell back: {highest} after {last}");
         last = highest;
-        answered.fetch_add(1, Ordering::Relaxed);
+        responded.fetch_add(1, Ordering::Relaxed);
         if Instant::now() >= end {
             return Ok(());
         }

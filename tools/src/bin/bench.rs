@@ -14,15 +14,16 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Measures the hot paths of pd-server from outside, per second of the server's own CPU.
 #[derive(Parser)]
 struct BenchFlags {
-    /// Number of Regions in the simulated cluster. The default is 1 million, but 200,000 for `call_`, for `rules_` and
-    /// beside tikv/pd, and 10 million for `large_`.
+    /// Number of Regions in the simulated cluster. The default is 1 million, but 200,000 for `call_`, for
+    /// `rules_` and beside tikv/pd, and 10 million for `large_`.
     #[arg(long, value_parser = clap::value_parser!(u64).range(10..))]
     regions: Option<u64>,
     /// Seconds of each measurement that runs for a fixed time.
     #[arg(long, default_value_t = 8)]
     seconds: u64,
-    /// Measure only figures whose name contains one of these texts, separated by commas. The large cluster runs
-    /// only with `--only large`, and stalled disks and broken networks only with `--only bad_day`, as root.
+    /// Measure only figures whose name contains one of these texts, separated by commas. The large cluster
+    /// runs only with `--only large`, and stalled disks and broken networks only with `--only bad_day`, as
+    /// root.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Compare the figures of a running server with this program, which may be an older pd-server or tikv/pd.
@@ -34,7 +35,8 @@ struct BenchFlags {
     /// Write the comparison with tikv/pd into docs/performance.md and the README.
     #[arg(long, requires_all = ["beside", "real"], conflicts_with = "only")]
     write: bool,
-    /// Also measure the pause of a SQL client. DIR has tikv-server and tidb-server, or is a version that tiup has installed.
+    /// Also measure the pause of a SQL client. DIR has tikv-server and tidb-server, or is a version that tiup
+    /// has installed.
     #[arg(long, value_name = "DIR", value_parser = Programs::at)]
     real: Option<Programs>,
 }
@@ -49,6 +51,6 @@ async fn main() -> Result<()> {
     }
     // <target>/<profile>/bench -> <target>/bench.json
     let program = std::env::current_exe()?;
-    let target: PathBuf = program.ancestors().nth(2).context("bench lies outside a target folder")?.into();
+    let target: PathBuf = program.ancestors().nth(2).context("bench lies outside a target directory")?.into();
     bench::run(&plan, &target.join("bench.json")).await
 }

@@ -28,7 +28,7 @@ pub struct Arguments {
     #[arg(long)]
     pub keep: bool,
     /// Directory for data and logs [default: a new temporary directory]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, alias = "folder", value_name = "DIR")]
     pub directory: Option<PathBuf>,
     /// Number of PD members
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = members)]

@@ -95,8 +95,8 @@ struct DumpedPeer {
 /// # Errors
 ///
 /// Names the file or the Region that is wrong.
-pub fn load(cluster: &mut SimCluster, folder: &Path) -> Result<()> {
-    let StoreList { stores } = read(&folder.join("stores.json"))?;
+pub fn load(cluster: &mut SimCluster, directory: &Path) -> Result<()> {
+    let StoreList { stores } = read(&directory.join("stores.json"))?;
     for DumpedStore { store, status } in stores {
         cluster.add_store(store.id);
         let labels: Vec<(&str, &str)> =
@@ -114,7 +114,7 @@ pub fn load(cluster: &mut SimCluster, folder: &Path) -> Result<()> {
             cluster.set_state(store.id, NodeState::Removing);
         }
     }
-    let RegionList { regions } = read(&folder.join("regions.json"))?;
+    let RegionList { regions } = read(&directory.join("regions.json"))?;
     for region in regions {
         let id = region.id;
         let report = report(region).with_context(|| format!("Region {id}"))?;
@@ -129,7 +129,7 @@ pub fn load(cluster: &mut SimCluster, folder: &Path) -> Result<()> {
     // The rules may cut Regions that the stores have not split yet.
     cluster.splits = true;
     // `pd-ctl store` and `pd-ctl region` print the other two files, also for tikv/pd.
-    let settings = folder.join("planner.json");
+    let settings = directory.join("planner.json");
     let lines: Vec<String> = if settings.exists() { read(&settings)? } else { Vec::new() };
     for line in lines {
         cluster.send(input(&line).with_context(|| settings.display().to_string())?);

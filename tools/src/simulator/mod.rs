@@ -37,7 +37,7 @@ struct SimulateArguments {
 
 /// The directory of the scenarios.
 #[must_use]
-pub fn folder() -> PathBuf {
+pub fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")
 }
 
@@ -47,8 +47,8 @@ pub fn folder() -> PathBuf {
 ///
 /// The directory cannot be read.
 pub fn all() -> Result<Vec<PathBuf>> {
-    let folder = folder();
-    let entries = fs::read_dir(&folder).with_context(|| folder.display().to_string())?;
+    let directory = directory();
+    let entries = fs::read_dir(&directory).with_context(|| directory.display().to_string())?;
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     paths.sort();
@@ -131,7 +131,7 @@ fn found(case: &str) -> Result<PathBuf> {
     if path.extension().is_some() {
         return Ok(path);
     }
-    let path = folder().join(format!("{case}.toml"));
+    let path = directory().join(format!("{case}.toml"));
     ensure!(path.exists(), "there is no scenario {case}: tools/scenarios has them all");
     Ok(path)
 }

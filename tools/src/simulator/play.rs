@@ -71,8 +71,8 @@ pub fn play(scenario: &Scenario, seed: u64, dump: Option<&Path>) -> Result<Playe
     let mut cluster = SimCluster::new(config, seed, 0);
     cluster.bandwidth_mib = scenario.cluster.bandwidth_mib.map(u64::from);
     match dump {
-        Some(folder) => {
-            dump::load(&mut cluster, folder)?;
+        Some(directory) => {
+            dump::load(&mut cluster, directory)?;
             configure(&mut cluster, &scenario.config)?;
         }
         None => fill(&mut cluster, &scenario.cluster),
@@ -128,8 +128,8 @@ fn fill(cluster: &mut SimCluster, plan: &ClusterPlan) {
     cluster.add_regions(&placements);
 }
 
-/// The stores of a Region, its leader's first. The followers of a leader's Regions are on different stores, except that
-/// neighbours hold each Region if there are zones.
+/// The stores of a Region, its leader's first. The followers of a leader's Regions are on different stores,
+/// except that neighbours hold each Region if there are zones.
 fn stores_of(plan: &ClusterPlan, nth: u64) -> Vec<u64> {
     if !plan.on.is_empty() {
         return plan.on.clone();

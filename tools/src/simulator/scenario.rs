@@ -69,7 +69,8 @@ pub struct ClusterPlan {
     pub replicas: u64,
     /// Smallest and largest size of a Region in MiB.
     pub size_mib: [u64; 2],
-    /// The stores that hold all Regions. The first one leads them. Empty: replicas and leaders are spread evenly.
+    /// The stores that hold all Regions. The first one leads them. Empty: replicas and leaders are spread
+    /// evenly.
     pub on: Vec<u64>,
     /// Number of zones. Neighbouring stores are in different ones.
     pub zones: u64,
@@ -77,7 +78,8 @@ pub struct ClusterPlan {
     pub compression: u64,
     /// Reported loads vary by up to this many percent.
     pub noise_percent: u64,
-    /// MiB per second that each store can send, and also receive. By default, snapshots do not delay each other.
+    /// MiB per second that each store can send, and also receive. By default, snapshots do not delay each
+    /// other.
     pub bandwidth_mib: Option<NonZeroU64>,
     /// What differs from the other stores.
     pub store: Vec<StoreScenario>,

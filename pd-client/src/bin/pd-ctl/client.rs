@@ -1,4 +1,4 @@
-//! HTTP requests to the members. The endpoints are tried in order until one answers.
+//! HTTP requests to the members. The endpoints are tried in order until one responds.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,16 +19,16 @@ use crate::failure::{Failure, FailureKind};
 /// Longest wait for a connection. A member on the same continent needs a tenth of this.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
-/// Longest wait for the head of a response, and for each further piece of its body. A follower itself waits up to 3 s
-/// for a leader. A list of a million Regions takes longer in total, but never pauses this long.
+/// Longest wait for the head of a response, and for each further piece of its body. A follower itself waits
+/// up to 3 s for a leader. A list of a million Regions takes longer in total, but never pauses this long.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// Most bytes of a response. A million Regions with all fields need about half of this. For a larger response, the command
-/// fails and names the commands that read in pieces.
-const ANSWER_BYTES_MAX: usize = 1 << 30;
+/// Most bytes of a response. A million Regions with all fields need about half of this. For a larger
+/// response, the command fails and names the commands that read in pieces.
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
-/// Header that makes a member answer itself instead of forwarding the request to the leader.
-pub const OWN_ANSWER: &str = "PD-Allow-follower-handle";
+/// Header that makes a member respond itself instead of forwarding the request to the leader.
+pub const OWN_RESPONSE: &str = "PD-Allow-follower-handle";
 /// Header with the name of the calling program, for the member's log.
 const CALLER: &str = "X-Caller-ID";
 
@@ -38,9 +38,9 @@ const NOT_LEADER: &str = "PD-Not-Leader";
 /// Advice after a write whose result is unknown.
 pub const LOOK_FIRST: &str = "the request may or may not have taken effect, so check before you repeat it";
 
-/// Content types in the responses of a placement driver, ours and tikv/pd's. Every response has one of them, unless it is
-/// empty. This detects other servers: a gRPC server, such as a store, answers every request with 200, and a proxy has
-/// its own error pages.
+/// Content types in the responses of a placement driver, ours and tikv/pd's. Every response has one of them,
+/// unless it is empty. This detects other servers: a gRPC server, such as a store, responds to every request
+/// with 200, and a proxy has its own error pages.
 const KINDS: [&str; 3] = ["application/json", "application/octet-stream", "text/plain"];
 
 /// The members that can be asked.
@@ -61,12 +61,13 @@ pub struct Reply {
     pub body: String,
     /// Whether the response says that nothing was changed.
     is_undone: bool,
-    /// Whether the server does not know the path. If only the requested object does not exist, the API answers in JSON.
+    /// Whether the server does not know the path. If only the requested object does not exist, the API
+    /// responds in JSON.
     is_unknown_path: bool,
 }
 
-/// Parses a list of members such as `127.0.0.1:2379,pd://pd-2:2379`. An error names the part that is not a valid
-/// address.
+/// Parses a list of members such as `127.0.0.1:2379,pd://pd-2:2379`. An error names the part that is not a
+/// valid address.
 pub fn endpoints(list: &str) -> Result<Vec<String>, Failure> {
     let parts = list.split(',').map(str::trim).filter(|part| !part.is_empty());
     let endpoints = parts.map(endpoint).collect::<Result<Vec<_>, _>>()?;
@@ -124,8 +125,8 @@ impl Http {
         &self.credentials
     }
 
-    /// The same members, over TLS if it is on. Then the scheme of their addresses does not matter. Without it, `https` is an
-    /// error.
+    /// The same members, over TLS if it is on. Then the scheme of their addresses does not matter. Without
+    /// it, `https` is an error.
     pub fn over(self, tls: Tls) -> Result<Http, Failure> {
         if let Some(endpoint) = self.endpoints.iter().find(|it| it.starts_with("https://") && !tls.is_on()) {
             return Err(Failure::typed(format!("{endpoint}: https needs --cacert\n"))
@@ -156,8 +157,8 @@ impl Http {
         &self.endpoints
     }
 
-    /// Tries the endpoints in order until one answers. The next one is tried after a 503, because the member cannot
-    /// serve now, and after an unknown path, because the address is wrong.
+    /// Tries the endpoints in order until one responds. The next one is tried after a 503, because the member
+    /// cannot serve now, and after an unknown path, because the address is wrong.
     ///
     /// A write that may already have been executed is not repeated. The call then fails.
     pub async fn send(
@@ -205,7 +206,7 @@ impl Http {
         })
     }
 
-    /// Opens a streaming answer.
+    /// Opens a streaming response.
     pub async fn open(
         &self,
         endpoint: &str,
@@ -226,9 +227,9 @@ impl Http {
         body: Option<&Value>,
         own: bool,
     ) -> Result<Reply, Silent> {
-        let answer = self.head(endpoint, method, path, body, own).await?;
-        let status = answer.status();
-        let header = |name: &str| answer.headers().get(name).and_then(|value| value.to_str().ok());
+        let response = self.head(endpoint, method, path, body, own).await?;
+        let status = response.status();
+        let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
         let kind = header(header::CONTENT_TYPE.as_str()).unwrap_or("no content type");
         let kind = kind.split(';').next().unwrap_or_default().trim().to_owned();
         if let Some(text) = header(api::SHADOW_HEADER) {
@@ -236,14 +237,14 @@ impl Http {
         }
         let is_undone = header(NOT_LEADER).is_some();
         let is_empty = header(header::CONTENT_LENGTH.as_str()) == Some("0")
-            && answer.headers().get(header::CONTENT_TYPE).is_none();
+            && response.headers().get(header::CONTENT_TYPE).is_none();
         if !is_empty && !KINDS.contains(&kind.as_str()) {
             let why = format!("the server there is not PD ({}, {kind})", status.as_u16());
             // This may be a proxy that gave up waiting for a PD behind it.
             return Err(Silent { why, may_be_done: status.is_server_error() });
         }
         let is_unknown_path = status == StatusCode::NOT_FOUND && kind == "text/plain";
-        let mut incoming = answer.into_body();
+        let mut incoming = response.into_body();
         let mut bytes = Vec::new();
         loop {
             let piece = timeout(SILENCE, incoming.frame()).await;
@@ -252,9 +253,9 @@ impl Http {
                 Some(Err(error)) => return Err(Silent::after(format!("the response was cut off: {error}"))),
                 Some(Ok(frame)) => bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data)),
             }
-            if bytes.len() > ANSWER_BYTES_MAX {
+            if bytes.len() > RESPONSE_BYTES_MAX {
                 return Err(Silent::after(format!(
-                    "the response exceeds {ANSWER_BYTES_MAX} bytes; use `region scan` or `region keys` to fetch it in pages"
+                    "the response exceeds {RESPONSE_BYTES_MAX} bytes; use `region scan` or `region keys` to fetch it in pages"
                 )));
             }
         }
@@ -279,7 +280,7 @@ impl Http {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
         if own {
-            request = request.header(OWN_ANSWER, "true");
+            request = request.header(OWN_RESPONSE, "true");
         }
         if let Some(credentials) = self.credentials.header() {
             request = request.header(header::AUTHORIZATION, credentials);
@@ -289,10 +290,10 @@ impl Http {
         let mut sender =
             connect(&self.tls, &uri).await.map_err(|error| Silent::before(innermost(&*error)))?;
         match timeout(self.head_timeout, sender.try_send_request(request)).await {
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(mut failed)) => {
-                // If hyper returns the request, it was not sent. If the response is not HTTP/1, the server did not
-                // understand the request.
+                // If hyper returns the request, it was not sent. If the response is not HTTP/1, the server
+                // did not understand the request.
                 let is_unprocessed = failed.take_message().is_some() || failed.error().is_parse();
                 let why = innermost(failed.error());
                 match is_unprocessed {
@@ -367,9 +368,9 @@ mod tests {
 
     use super::{Failure, Http, Method, Tls, endpoints};
 
-    /// A member that reads a request, and then answers or closes the connection. Also returns the number of requests
-    /// received.
-    async fn member(answer: Option<&'static str>) -> (String, Arc<AtomicUsize>) {
+    /// A member that reads a request, and then responds or closes the connection. Also returns the number of
+    /// requests received.
+    async fn member(response: Option<&'static str>) -> (String, Arc<AtomicUsize>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let asked = Arc::new(AtomicUsize::new(0));
@@ -379,7 +380,7 @@ mod tests {
                 let mut request = [0; 1024];
                 if stream.read(&mut request).await.is_ok_and(|length| length > 0) {
                     count.fetch_add(1, Ordering::SeqCst);
-                    let _ = stream.write_all(answer.unwrap_or_default().as_bytes()).await;
+                    let _ = stream.write_all(response.unwrap_or_default().as_bytes()).await;
                 }
             }
         });
@@ -411,8 +412,8 @@ mod tests {
     #[tokio::test]
     async fn a_question_goes_on_to_the_next_and_a_write_that_was_sent_does_not() {
         let (hangs_up, first) = member(None).await;
-        let (answers, second) = member(Some(DONE)).await;
-        let http = Http::new(vec!["http://127.0.0.1:1".to_owned(), hangs_up, answers]);
+        let (responses, second) = member(Some(DONE)).await;
+        let http = Http::new(vec!["http://127.0.0.1:1".to_owned(), hangs_up, responses]);
         assert_eq!(asked(&http, Method::GET).await.unwrap(), "200 done");
         assert_eq!((first.load(Ordering::SeqCst), second.load(Ordering::SeqCst)), (1, 1));
         let failure = asked(&http, Method::POST).await.unwrap_err();
@@ -423,8 +424,8 @@ mod tests {
     #[tokio::test]
     async fn a_member_without_a_leader_is_asked_last() {
         let (without, _) = member(Some(NO_LEADER)).await;
-        let (answers, _) = member(Some(DONE)).await;
-        let both = Http::new(vec![without.clone(), answers]);
+        let (responses, _) = member(Some(DONE)).await;
+        let both = Http::new(vec![without.clone(), responses]);
         assert_eq!(asked(&both, Method::POST).await.unwrap(), "200 done", "nothing was done there");
         let alone = Http::new(vec![without, "http://127.0.0.1:1".to_owned()]);
         assert_eq!(asked(&alone, Method::GET).await.unwrap(), "503 no", "better than nobody");
@@ -432,19 +433,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_that_a_refusal_may_have_carried_out_is_not_repeated() {
-        for answer in [UNKNOWN, GATEWAY] {
-            let (unsure, _) = member(Some(answer)).await;
-            let (answers, count) = member(Some(DONE)).await;
-            let http = Http::new(vec![unsure, answers]);
+        for response in [UNKNOWN, GATEWAY] {
+            let (unsure, _) = member(Some(response)).await;
+            let (responses, count) = member(Some(DONE)).await;
+            let http = Http::new(vec![unsure, responses]);
             let written = asked(&http, Method::DELETE).await;
             assert!(written.as_ref().map_or(true, |reply| reply == "503 maybe"), "{written:?}");
-            assert_eq!(count.load(Ordering::SeqCst), 0, "{answer}");
+            assert_eq!(count.load(Ordering::SeqCst), 0, "{response}");
             assert_eq!(asked(&http, Method::GET).await.unwrap(), "200 done", "a question does no harm");
         }
     }
 
     #[tokio::test]
-    async fn an_empty_answer_says_of_nothing_what_it_is() {
+    async fn an_empty_response_says_of_nothing_what_it_is() {
         let (pinged, _) = member(Some(EMPTY)).await;
         assert_eq!(asked(&Http::new(vec![pinged]), Method::GET).await.unwrap(), "200 ");
     }
@@ -453,8 +454,8 @@ mod tests {
     async fn a_wrong_address_hides_no_member_and_is_none() {
         for wrong in [NO_ROUTE, GRPC, HTTP_2] {
             let (wrong, _) = member(Some(wrong)).await;
-            let (answers, _) = member(Some(DONE)).await;
-            let both = Http::new(vec![wrong, answers]);
+            let (responses, _) = member(Some(DONE)).await;
+            let both = Http::new(vec![wrong, responses]);
             assert_eq!(asked(&both, Method::GET).await.unwrap(), "200 done");
             assert_eq!(asked(&both, Method::POST).await.unwrap(), "200 done");
         }

@@ -1,11 +1,11 @@
-//! The definition of a command: its name, its usage, and what it does. The catalog is a tree of commands. The parser,
-//! the help, the completions and the shell are built from it.
+//! The definition of a command: its name, its usage, and what it does. The catalog is a tree of commands. The
+//! parser, the help, the completions and the shell are built from it.
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 
-use crate::answer::Answer;
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::ApiRequest;
 use crate::session::Session;
@@ -16,7 +16,7 @@ pub struct Command {
     pub usage: &'static str,
     /// One line for the list of commands.
     pub about: &'static str,
-    /// The command to use instead. It is printed before the answer.
+    /// The command to use instead. It is printed before the response.
     pub deprecated: Option<&'static str>,
     /// Whether a word such as `-1` is an argument instead of a flag.
     pub accepts_negative: bool,
@@ -30,14 +30,14 @@ pub enum Work {
     /// The command only has subcommands, and shows its help.
     Group,
     /// The command needs no server.
-    Local(fn(&Args) -> Result<Answer, Failure>),
-    /// The command sends one request and shows the answer.
+    Local(fn(&Args) -> Result<CommandOutput, Failure>),
+    /// The command sends one request and shows the response.
     Ask(fn(&Args) -> Result<ApiRequest, Failure>),
-    /// The command sends several requests, or processes the answer.
+    /// The command sends several requests, or processes the response.
     Flow(fn(Session, Args) -> Flow),
 }
 
-pub type Flow = Pin<Box<dyn Future<Output = Result<Answer, Failure>>>>;
+pub type Flow = Pin<Box<dyn Future<Output = Result<CommandOutput, Failure>>>>;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Flag {

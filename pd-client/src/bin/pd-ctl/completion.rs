@@ -1,8 +1,8 @@
 use clap_complete::{Shell, generate};
 
-use crate::answer::Answer;
 use crate::catalog::ROOT;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::parser;
 
@@ -34,11 +34,12 @@ pub fn command() -> Command {
     )
 }
 
-fn script(args: &Args, shell: Shell) -> Result<Answer, Failure> {
+fn script(args: &Args, shell: Shell) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let mut script = Vec::new();
     generate(shell, &mut parser::clap_of(&ROOT), ROOT.name, &mut script);
-    // clap_complete 4.6 writes the dash of the program's name in two ways. Without this fix, bash finds no subcommands.
+    // clap_complete 4.6 writes the dash of the program's name in two ways. Without this fix, bash finds no
+    // subcommands.
     let script = String::from_utf8_lossy(&script).replace("pd__subcmd__ctl", "pd__ctl");
-    Ok(Answer::words(script))
+    Ok(CommandOutput::words(script))
 }

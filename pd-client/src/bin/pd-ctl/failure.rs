@@ -86,7 +86,8 @@ impl Failure {
             return advice.clone();
         }
         match self.kind {
-            // A command that asks several members can get this text, too. So it counts for every kind of failure.
+            // A command that asks several members can get this text, too. So it counts for every kind of
+            // failure.
             _ if self.says(&["permission denied: this needs"]) => {
                 "use a certificate, user or token that has this permission: --cert and --key, --user, or PD_TOKEN"
                     .to_owned()
@@ -165,7 +166,8 @@ fn list(command: &str) -> &'static str {
     }
 }
 
-/// The advice for a command that a member has suggested. For commands that list objects, it also says what they show.
+/// The advice for a command that a member has suggested. For commands that list objects, it also says what
+/// they show.
 pub fn next(command: &str) -> String {
     match command.strip_prefix("pd-ctl ") {
         Some(root @ ("store" | "region" | "member")) => list(root).to_owned(),

@@ -19,7 +19,7 @@ pub const PATH: &str = "/pd/api/v2/health";
 /// Exit code if no member reports a health status.
 const NO_HEALTH_STATUS: u8 = 3;
 
-/// After the first answer, wait this long for a member that can reach the leader.
+/// After the first response, wait this long for a member that can reach the leader.
 const OTHERS_WITHIN: Duration = Duration::from_secs(2);
 
 /// A health status, and where it comes from.
@@ -27,13 +27,13 @@ pub struct Reported {
     pub health: Health,
     /// The response as the member sent it.
     pub json: String,
-    /// The endpoint that answered, if it was asked alone.
+    /// The endpoint that responded, if it was asked alone.
     pub endpoint: Option<String>,
 }
 
 /// Returns the health status. The leader's own status is preferred, from any member that can
-/// reach the leader. All endpoints are asked at once, so that one that hangs delays nothing. Without a leader, the
-/// result is the view of the first member that answered.
+/// reach the leader. All endpoints are asked at once, so that one that hangs delays nothing. Without a
+/// leader, the result is the view of the first member that responded.
 ///
 /// If there is no health status at all, the error has its own exit code.
 pub async fn ask(session: &Session) -> Result<Reported, Failure> {
@@ -42,11 +42,11 @@ pub async fn ask(session: &Session) -> Result<Reported, Failure> {
         endpoints.iter().map(|endpoint| ask_one(session, endpoint)).collect();
     let (mut own_view, mut until, mut silent) = (None, None, Vec::new());
     loop {
-        let answer = match until {
+        let response = match until {
             None => asked.next().await,
             Some(until) => timeout_at(until, asked.next()).await.unwrap_or_default(),
         };
-        match answer {
+        match response {
             Some(Ok(Some(reported))) if reported.health.by_leader => return Ok(reported),
             Some(Ok(Some(reported))) => {
                 until.get_or_insert_with(|| Instant::now() + OTHERS_WITHIN);
@@ -62,12 +62,13 @@ pub async fn ask(session: &Session) -> Result<Reported, Failure> {
         None if silent.len() == endpoints.len() => {
             Err(Failure { code: NO_HEALTH_STATUS, ..client::nobody(&silent) })
         }
-        // Some endpoint answers, but not with a health status. Its answer is shown as for any other command.
+        // Some endpoint responds, but not with a health status. Its response is shown as for any other
+        // command.
         None => ask_any(session).await,
     }
 }
 
-/// The health status from one endpoint. `None` if something else answers there.
+/// The health status from one endpoint. `None` if something else responds there.
 async fn ask_one(session: &Session, endpoint: &str) -> Result<Option<Reported>, Failure> {
     let json = session.http.ask(endpoint, &Method::GET, PATH, None, false).await?.body;
     let health = serde_json::from_str(&json).ok();
@@ -76,15 +77,15 @@ async fn ask_one(session: &Session, endpoint: &str) -> Result<Option<Reported>, 
 
 async fn ask_any(session: &Session) -> Result<Reported, Failure> {
     let asked = ApiRequest::get(PATH).with_error_prefix("no health status: ").send(session).await;
-    let answer = asked.map_err(|failure| match failure.kind {
+    let response = asked.map_err(|failure| match failure.kind {
         FailureKind::Refused(status) if status.as_u16() == 404 => {
             failure.advise("this server reports no health status; `pd-ctl health` shows its members")
         }
         _ => failure,
     });
-    let answer = answer.map_err(|failure| Failure { code: NO_HEALTH_STATUS, ..failure })?;
-    match serde_json::from_str(&answer.text) {
-        Ok(health) => Ok(Reported { health, json: answer.text, endpoint: None }),
+    let response = response.map_err(|failure| Failure { code: NO_HEALTH_STATUS, ..failure })?;
+    match serde_json::from_str(&response.text) {
+        Ok(health) => Ok(Reported { health, json: response.text, endpoint: None }),
         Err(error) => Err(Failure {
             code: NO_HEALTH_STATUS,
             ..Failure::local(format!("no health status: cannot parse the response: {error}\n"))
@@ -92,8 +93,8 @@ async fn ask_any(session: &Session) -> Result<Reported, Failure> {
     }
 }
 
-/// Describes the heartbeats that the leader still lacks, or `None` if it lacks none. Alarms wait for them only while the
-/// leader is learning.
+/// Describes the heartbeats that the leader still lacks, or `None` if it lacks none. Alarms wait for them
+/// only while the leader is learning.
 pub fn missing_reports(health: &Health) -> Option<String> {
     let ReportProgress { regions_permille, stores, stores_expected } = health.heard?;
     if health.is_learning() {
@@ -111,8 +112,8 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::ask;
-    use crate::answer::Form;
     use crate::client::Http;
+    use crate::command_output::Form;
     use crate::session::Session;
 
     async fn member(verdict: Severity, name: &str, by_leader: bool) -> String {

@@ -45,8 +45,8 @@ pub fn usage(root: &Command, path: &[&str]) -> String {
     text
 }
 
-/// With `help`, the flags are sorted. The global flags keep their order, in which the address of PD is last, as in the
-/// usage of tikv/pd's tool.
+/// With `help`, the flags are sorted. The global flags keep their order, in which the address of PD is last,
+/// as in the usage of tikv/pd's tool.
 fn flags(flags: &[Flag], help: Option<&str>) -> String {
     let mut lines: Vec<(String, &str, String)> = Vec::new();
     for flag in flags {

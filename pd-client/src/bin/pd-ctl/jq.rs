@@ -1,6 +1,7 @@
 //! `--jq`: filters a response in the language of jq. The machine does not need a `jq` program.
 //!
-//! The library jaq evaluates the filter. Where it differs from jq, `jq/definitions.jq` and [`rewrite`] make up for that.
+//! The library jaq evaluates the filter. Where it differs from jq, `jq/definitions.jq` and [`rewrite`] make
+//! up for that.
 
 mod rewrite;
 
@@ -53,7 +54,8 @@ pub fn filter(code: &str, json: &str) -> Result<String, Failure> {
     Ok(shown)
 }
 
-/// The value with its numbers as jq prints them: whole numbers have no fraction, and NaN and infinity become valid JSON.
+/// The value with its numbers as jq prints them: whole numbers have no fraction, and NaN and infinity become
+/// valid JSON.
 fn plain(value: &Val) -> Val {
     match value {
         Val::Arr(items) => items.iter().map(plain).collect(),
@@ -116,7 +118,7 @@ mod tests {
     /// `jq -c` prints the same for each case.
     #[test]
     fn formats_and_the_environment_are_those_of_jq() {
-        let folder = env!("CARGO_MANIFEST_DIR");
+        let directory = env!("CARGO_MANIFEST_DIR");
         let input = r#"{"row": [1, "a \"b\", c", null, true, 2.5], "odd": ["a\tb\nc\\d\re", 1], "text": "é <&'\" +/?"}"#;
         for (code, shown) in [
             (".row | @csv", r#""1,\"a \"\"b\"\", c\",,true,2.5""#),
@@ -129,7 +131,7 @@ mod tests {
             (".text | @base64", r#""w6kgPCYnIiArLz8=""#),
             (".text | @base64 | @base64d", r#""é <&'\" +/?""#),
             (".text | @html", r#""é &lt;&amp;&apos;&quot; +/?""#),
-            ("$ENV.CARGO_MANIFEST_DIR, env.CARGO_MANIFEST_DIR", &format!("{folder:?}\n{folder:?}")),
+            ("$ENV.CARGO_MANIFEST_DIR, env.CARGO_MANIFEST_DIR", &format!("{directory:?}\n{directory:?}")),
             ("$ENV | type", r#""object""#),
         ] {
             assert_eq!(filter(code, input).unwrap(), format!("{shown}\n"), "{code}");

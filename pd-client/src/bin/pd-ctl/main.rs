@@ -1,10 +1,11 @@
-//! `pd-ctl`: the command-line tool to observe and control the cluster. Its commands, flags and answers are the same as
-//! in tikv/pd's `pd-ctl`. In addition, every failure has a non-zero exit code and says what to do.
+//! `pd-ctl`: the command-line tool to observe and control the cluster. Its commands, flags and responses are
+//! the same as in tikv/pd's `pd-ctl`. In addition, every failure has a non-zero exit code and says what to
+//! do.
 
-mod answer;
 mod catalog;
 mod client;
 mod command;
+mod command_output;
 mod completion;
 mod failure;
 mod health;

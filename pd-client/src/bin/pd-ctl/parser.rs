@@ -1,7 +1,7 @@
 //! Parses a command line as cobra does, the library of tikv/pd's `pd-ctl`, and with the same error messages.
 //!
-//! clap does not do the parsing, because it binds each flag to the command in front of it. cobra first finds the
-//! command, and then reads that command's flags from anywhere in the line.
+//! clap does not do the parsing, because it binds each flag to the command in front of it. cobra first finds
+//! the command, and then reads that command's flags from anywhere in the line.
 
 #[cfg(test)]
 mod tests;
@@ -39,7 +39,8 @@ pub const ROOT_FLAGS: [Flag; 2] = [
     Flag::switch("version", Some('V'), "Print version information and exit."),
 ];
 
-/// Flags that every command accepts, unless it uses the letter itself. They are not listed with the global flags.
+/// Flags that every command accepts, unless it uses the letter itself. They are not listed with the global
+/// flags.
 const UNLISTED_FLAGS: [Flag; 2] = [
     Flag::switch("help", Some('h'), "show the help"),
     Flag::switch("detach", Some('d'), "do not start the interactive shell (the default)"),
@@ -53,7 +54,8 @@ pub struct Typed {
     pub help: bool,
 }
 
-/// Parses the words after the program's name. An error comes with the path of the command that does not accept them.
+/// Parses the words after the program's name. An error comes with the path of the command that does not
+/// accept them.
 pub fn parse(root: &Command, words: &[String]) -> Result<Typed, (Vec<&'static str>, Failure)> {
     let (path, rest) = find_command(root, words);
     match arguments(root, &path, &rest) {
@@ -62,7 +64,8 @@ pub fn parse(root: &Command, words: &[String]) -> Result<Typed, (Vec<&'static st
     }
 }
 
-/// Separates the path of the command from the other words. It ends at the first argument that is not a subcommand.
+/// Separates the path of the command from the other words. It ends at the first argument that is not a
+/// subcommand.
 fn find_command<'a>(root: &Command, words: &'a [String]) -> (Vec<&'static str>, Vec<&'a str>) {
     let (mut command, mut path, mut rest) = (root, Vec::new(), Vec::new());
     let mut words = words.iter().map(String::as_str);
@@ -135,8 +138,8 @@ fn is_flag(command: &Command, word: &str) -> bool {
     word.len() > 1 && word.starts_with('-') && !(command.accepts_negative && word.parse::<i64>().is_ok())
 }
 
-/// The flags in one word, each with its value if the word contains it: `--name`, `--name=value`, `-u`, `-uvalue`,
-/// `-u=value`, or several switches such as `-fr`.
+/// The flags in one word, each with its value if the word contains it: `--name`, `--name=value`, `-u`,
+/// `-uvalue`, `-u=value`, or several switches such as `-fr`.
 fn flags_in<'a>(word: &'a str, known: &[Flag]) -> Result<Vec<(Flag, Option<&'a str>)>, Failure> {
     if let Some(long) = word.strip_prefix("--") {
         let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));

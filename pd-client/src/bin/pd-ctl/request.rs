@@ -6,8 +6,8 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::answer::Answer;
 use crate::client::{LOOK_FIRST, Reply};
+use crate::command_output::CommandOutput;
 use crate::failure::{self, Failure};
 use crate::session::Session;
 use crate::table::Columns;
@@ -19,7 +19,7 @@ pub struct ApiRequest {
     /// Path and query, starting with `/pd/`.
     pub path: String,
     pub body: Option<Value>,
-    /// If set, the member answers itself instead of forwarding the request to the leader.
+    /// If set, the member responds itself instead of forwarding the request to the leader.
     pub own: bool,
     /// The text that tikv/pd's `pd-ctl` prints before `[status] body` after an error.
     pub failed: String,
@@ -28,7 +28,7 @@ pub struct ApiRequest {
     pub on_stderr: bool,
     /// Whether white space around the body of an error is removed.
     pub trims: bool,
-    /// How a successful answer is shown.
+    /// How a successful response is shown.
     pub show: Show,
     /// The columns for `-o table`.
     pub columns: Option<&'static Columns>,
@@ -42,7 +42,8 @@ pub enum Show {
     Body,
     /// The body with one newline at its end.
     Trimmed,
-    /// Like `Trimmed`, but without the numeric state of each store. The response also has the name of the state.
+    /// Like `Trimmed`, but without the numeric state of each store. The response also has the name of the
+    /// state.
     Stores,
     /// `Success!`.
     Done,
@@ -114,8 +115,8 @@ impl ApiRequest {
         ApiRequest { jq: jq.filter(|jq| !jq.is_empty()).map(str::to_owned), ..self }
     }
 
-    /// Sends the request. If no member answers or one refuses, the error has the same text as in tikv/pd.
-    pub async fn send(&self, session: &Session) -> Result<Answer, Failure> {
+    /// Sends the request. If no member responds or one refuses, the error has the same text as in tikv/pd.
+    pub async fn send(&self, session: &Session) -> Result<CommandOutput, Failure> {
         let slow = self.timeout.map(|timeout| session.http.with_timeout(timeout));
         let http = slow.as_ref().unwrap_or(&session.http);
         let sent = http.send(&self.method, &self.path, self.body.as_ref(), self.own).await;
@@ -123,7 +124,7 @@ impl ApiRequest {
         if !reply.status.is_success() {
             return Err(self.refusal(&reply));
         }
-        self.answer(reply.body)
+        self.respond(reply.body)
     }
 
     fn refusal(&self, reply: &Reply) -> Failure {
@@ -142,18 +143,18 @@ impl ApiRequest {
         }
     }
 
-    fn answer(&self, body: String) -> Result<Answer, Failure> {
+    fn respond(&self, body: String) -> Result<CommandOutput, Failure> {
         if let Some(filter) = &self.jq {
             let body = if self.show == Show::Stores { without_state_numbers(&body) } else { body };
-            return Ok(Answer::words(format!("{}\n", jq::filter(filter, &body)?)));
+            return Ok(CommandOutput::words(format!("{}\n", jq::filter(filter, &body)?)));
         }
         Ok(match self.show {
-            Show::Body => Answer::json(body, self.columns),
-            Show::Trimmed => Answer::json_trimmed(body, self.columns),
-            Show::Stores => Answer::json_trimmed(without_state_numbers(&body), self.columns),
-            Show::Done => Answer::words("Success!\n"),
-            Show::ServerText => Answer::words(format!("Success! {}\n", body.trim().trim_matches('"'))),
-            Show::RawServerText => Answer::words(format!("Success! {body}\n")),
+            Show::Body => CommandOutput::json(body, self.columns),
+            Show::Trimmed => CommandOutput::json_trimmed(body, self.columns),
+            Show::Stores => CommandOutput::json_trimmed(without_state_numbers(&body), self.columns),
+            Show::Done => CommandOutput::words("Success!\n"),
+            Show::ServerText => CommandOutput::words(format!("Success! {}\n", body.trim().trim_matches('"'))),
+            Show::RawServerText => CommandOutput::words(format!("Success! {body}\n")),
         })
     }
 }
@@ -165,7 +166,8 @@ struct ApiError {
     next: Option<String>,
 }
 
-/// Removes the fields `state` and `node_state` from indented JSON. They are never the last fields of an object.
+/// Removes the fields `state` and `node_state` from indented JSON. They are never the last fields of an
+/// object.
 fn without_state_numbers(body: &str) -> String {
     let is_number_of_state = |line: &str| {
         let line = line.trim();

@@ -1,4 +1,4 @@
-//! Runs commands: from the typed words to the printed answer and the exit code.
+//! Runs commands: from the typed words to the printed response and the exit code.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use pd_client::Credentials;
 use tls::{Tls, TlsFile};
 use tokio::runtime::Runtime;
 
-use crate::answer::{Answer, Form};
 use crate::catalog::ROOT;
 use crate::client::{self, Http};
 use crate::command::{Args, Command, Work};
+use crate::command_output::{CommandOutput, Form};
 use crate::failure::{FAILED, Failure, Shows};
 use crate::parser::{self, DEFAULT_PD, Typed};
 use crate::session::Session;
@@ -33,8 +33,8 @@ pub fn program(words: &[String]) -> u8 {
         Ok(typed) => typed,
         Err((path, failure)) => return report(&path, &failure),
     };
-    // tikv/pd's tool reads standard input in every case. A complete command does not do that here, because it would
-    // consume the input of a `while read` loop, or wait for a pipe that stays open.
+    // tikv/pd's tool reads standard input in every case. A complete command does not do that here, because it
+    // would consume the input of a `while read` loop, or wait for a pipe that stays open.
     let is_complete = ROOT.at(&typed.path).runs()
         || typed.help
         || typed.args.is_set("version")
@@ -51,8 +51,8 @@ pub fn program(words: &[String]) -> u8 {
     }
 }
 
-/// Runs each line as if it followed the words of the command line. The first failure stops the run, because later lines
-/// may depend on that command.
+/// Runs each line as if it followed the words of the command line. The first failure stops the run, because
+/// later lines may depend on that command.
 fn run_lines(runtime: &Runtime, words: &[String], lines: &[Vec<String>]) -> u8 {
     for line in lines {
         let code = match parser::parse(&ROOT, &[words, line.as_slice()].concat()) {
@@ -86,9 +86,10 @@ pub async fn execute(typed: Typed) -> u8 {
     let form = Form::named(typed.args.flag("output"));
     if let Some(instead) = command.deprecated {
         let said = format!("Command {:?} is deprecated, {instead}", command.name);
-        // tikv/pd's tool prints this before the answer. With `-o`, standard output contains only the answer.
+        // tikv/pd's tool prints this before the response. With `-o`, standard output contains only the
+        // response.
         if form == Some(Form::Usual) {
-            // If this cannot be written, neither can the answer, and that error is reported.
+            // If this cannot be written, neither can the response, and that error is reported.
             let _ = print(&(said + "\n"));
         } else {
             eprintln!("hint: {said}");
@@ -96,7 +97,7 @@ pub async fn execute(typed: Typed) -> u8 {
     }
     let first = typed.args.word(0).map(str::to_owned);
     let done = match form {
-        Some(form) => answer(command, typed.args, &typed.path, form).await.map(|answer| (answer, form)),
+        Some(form) => respond(command, typed.args, &typed.path, form).await.map(|response| (response, form)),
         None => Err(Failure::typed(format!(
             "unknown output format {:?}\n",
             typed.args.flag("output").unwrap_or_default()
@@ -104,9 +105,9 @@ pub async fn execute(typed: Typed) -> u8 {
         .advise("-o accepts json or table")),
     };
     match done {
-        Ok((answer, form)) => {
-            let code = answer.code;
-            show(&typed.path, &answer.shown(form), code)
+        Ok((response, form)) => {
+            let code = response.code;
+            show(&typed.path, &response.shown(form), code)
         }
         Err(failure) => {
             report(&typed.path, &parser::suggest_subcommand(&ROOT, &typed.path, first.as_deref(), failure))
@@ -114,9 +115,14 @@ pub async fn execute(typed: Typed) -> u8 {
     }
 }
 
-async fn answer(command: &Command, args: Args, path: &[&'static str], form: Form) -> Result<Answer, Failure> {
+async fn respond(
+    command: &Command,
+    args: Args,
+    path: &[&'static str],
+    form: Form,
+) -> Result<CommandOutput, Failure> {
     let (done, session) = match command.work {
-        Work::Group => return Ok(Answer::words(help::of(&ROOT, path))),
+        Work::Group => return Ok(CommandOutput::words(help::of(&ROOT, path))),
         Work::Local(work) => return work(&args),
         Work::Ask(work) => {
             let (request, session) = (work(&args)?, session(&args, form)?);
@@ -143,7 +149,8 @@ pub fn session(args: &Args, form: Form) -> Result<Session, Failure> {
     Ok(Session { http: Arc::new(http), form })
 }
 
-/// The user or the token of the flags or the environment. Others on this machine can read flags, but not the environment.
+/// The user or the token of the flags or the environment. Others on this machine can read flags, but not the
+/// environment.
 pub fn credentials(args: &Args) -> Result<Credentials, Failure> {
     let given = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let (flag, user, token) = (args.flag("user").map(str::to_owned), given("PD_USER"), given("PD_TOKEN"));
@@ -184,7 +191,8 @@ fn ask_password(user: &str) -> Result<String, Failure> {
 
 /// Reads the certificates that the flags name. Without any, there is no TLS.
 ///
-/// tikv/pd's environment variables count only for `https://` addresses, because other programs use the same names.
+/// tikv/pd's environment variables count only for `https://` addresses, because other programs use the same
+/// names.
 fn tls(args: &Args, endpoints: &[String]) -> Result<Tls, Failure> {
     let is_https = endpoints.iter().any(|endpoint| endpoint.starts_with("https://"));
     let path = |flag: &str, variable: &str| {
@@ -228,19 +236,19 @@ pub fn report(path: &[&'static str], failure: &Failure) -> u8 {
     failure.code
 }
 
-/// Prints the answer of a command. Returns `code` if the answer could be written.
+/// Prints the response of a command. Returns `code` if the response could be written.
 fn show(path: &[&'static str], text: &str, code: u8) -> u8 {
     print(text).map_or_else(|failure| report(path, &failure), |_| code)
 }
 
-/// The text for an output. Names and errors come from elsewhere, so they must not control a terminal. Files and other programs
-/// get the text as it is.
+/// The text for an output. Names and errors come from elsewhere, so they must not control a terminal. Files
+/// and other programs get the text as it is.
 fn for_output(text: &str, is_terminal: bool) -> Cow<'_, str> {
     if is_terminal { Cow::Owned(plain_lines(text)) } else { Cow::Borrowed(text) }
 }
 
-/// Prints to standard output. Returns whether somebody still reads it. It is not an error if the reader has closed the
-/// pipe, as `head` does. A full disk is an error.
+/// Prints to standard output. Returns whether somebody still reads it. It is not an error if the reader has
+/// closed the pipe, as `head` does. A full disk is an error.
 pub fn print(text: &str) -> Result<bool, Failure> {
     let mut stdout = std::io::stdout().lock();
     let text = for_output(text, stdout.is_terminal());

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::answer::Form;
 use crate::client::Http;
+use crate::command_output::Form;
 
 #[derive(Debug, Clone)]
 pub struct Session {

@@ -2,10 +2,11 @@
 
 use std::io::{self, IsTerminal};
 
-/// Returns the words of each line that is not empty. A terminal is not read, because nobody expects to type there.
+/// Returns the words of each line that is not empty. A terminal is not read, because nobody expects to type
+/// there.
 ///
-/// As in tikv/pd's tool, quotes and backslashes are ordinary characters, so that a jq filter or an escaped key arrives
-/// unchanged.
+/// As in tikv/pd's tool, quotes and backslashes are ordinary characters, so that a jq filter or an escaped
+/// key arrives unchanged.
 pub fn lines() -> io::Result<Vec<Vec<String>>> {
     if io::stdin().is_terminal() {
         return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! Formats answers as tables.
+//! Formats responses as tables.
 
 use serde_json::Value;
 
@@ -6,8 +6,8 @@ use crate::table_names::TableNames;
 
 #[derive(Debug)]
 pub struct Columns {
-    /// JSON pointer to the list in the answer. If there is no list, the answer itself is one row. `*` stands for all
-    /// fields of an object.
+    /// JSON pointer to the list in the response. If there is no list, the response itself is one row. `*`
+    /// stands for all fields of an object.
     pub list: &'static str,
     /// Header of each column, and JSON pointer to the value in a row. `*` stands for all items of a list.
     pub columns: &'static [(&'static str, &'static str)],
@@ -106,8 +106,8 @@ pub const HEALTH: Columns = Columns {
     ],
 };
 
-/// Formats any answer as a table. A list has the given columns, or the fields of its rows. An object has names and
-/// values.
+/// Formats any response as a table. A list has the given columns, or the fields of its rows. An object has
+/// names and values.
 pub fn of(value: &Value, columns: Option<&Columns>, names: &TableNames) -> String {
     if let Some(columns) = columns {
         let header = columns.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
@@ -196,8 +196,8 @@ fn flatten(path: &str, value: &Value, rows: &mut Vec<Vec<String>>) {
     }
 }
 
-/// Formats a value, without the quotes of a string. Control characters are replaced, because they would shift the
-/// columns or move the terminal's cursor.
+/// Formats a value, without the quotes of a string. Control characters are replaced, because they would shift
+/// the columns or move the terminal's cursor.
 fn plain(value: &Value) -> String {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let text = if value.is_null() { String::new() } else { text };
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn any_answer_becomes_a_table() {
+    fn any_response_becomes_a_table() {
         assert_eq!(of(&json!({"a": {"b": 1}, "c": "x"}), None), "NAME  VALUE\na.b   1\nc     x\n");
         assert_eq!(of(&json!([{"a": 1}, {"b": "é\u{1b}"}]), None), "A  B\n1\n   é\u{fffd}\n");
         assert_eq!(of(&json!(["x", "y"]), None), "x\ny\n");

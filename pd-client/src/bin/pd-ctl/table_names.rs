@@ -19,8 +19,8 @@ pub struct TableNames(BTreeMap<Table, TableRange>);
 
 impl TableNames {
     /// Stops at the first error, such as that of a tikv/pd, which knows no names.
-    pub async fn ask(session: &Session, answer: &Value) -> Self {
-        let regions = answer["regions"].as_array().map_or(std::slice::from_ref(answer), Vec::as_slice);
+    pub async fn ask(session: &Session, response: &Value) -> Self {
+        let regions = response["regions"].as_array().map_or(std::slice::from_ref(response), Vec::as_slice);
         let tables: BTreeSet<Table> =
             regions.iter().filter_map(keys).flatten().filter_map(|key| Table::of(&key)).collect();
         let ask = async |table: Table| {

@@ -1,7 +1,8 @@
-//! The commands of tikv/pd's `pd-ctl` that this placement driver does not support. If a user types one, the error gives
-//! the reason.
+//! The commands of tikv/pd's `pd-ctl` that this placement driver does not support. If a user types one, the
+//! error gives the reason.
 
-/// Why the command `word` beneath `path` is not supported. `None` if tikv/pd has no such command, or if we have it, too.
+/// Why the command `word` beneath `path` is not supported. `None` if tikv/pd has no such command, or if we
+/// have it, too.
 pub fn reason(path: &[&str], word: &str) -> Option<&'static str> {
     match (path, word) {
         ([], "keyspace-group") => Some("all keyspaces get their timestamps from one group"),

@@ -8,7 +8,8 @@ use crate::request::ApiRequest;
 use crate::session::Session;
 use crate::units;
 
-/// Returns the reasons, both as JSON and parsed. With `not`, they say why that store gets no replica of the Region.
+/// Returns the reasons, both as JSON and parsed. With `not`, they say why that store gets no replica of the
+/// Region.
 pub async fn ask(session: &Session, kind: &str, id: u64, not: Option<u64>) -> Result<(String, Why), Failure> {
     let store = not.map(|store| format!("?store={store}")).unwrap_or_default();
     read(session, format!("/pd/api/v2/why/{kind}/{id}{store}")).await
@@ -16,17 +17,17 @@ pub async fn ask(session: &Session, kind: &str, id: u64, not: Option<u64>) -> Re
 
 /// Reads a response of the API v2. Returns it both as JSON and parsed.
 pub async fn read<T: DeserializeOwned>(session: &Session, path: String) -> Result<(String, T), Failure> {
-    read_answer(session, &ApiRequest::get(path)).await
+    read_response(session, &ApiRequest::get(path)).await
 }
 
 /// Like [`read`], for any request.
-pub async fn read_answer<T: DeserializeOwned>(
+pub async fn read_response<T: DeserializeOwned>(
     session: &Session,
     request: &ApiRequest,
 ) -> Result<(String, T), Failure> {
-    let answer = request.send(session).await?;
-    match serde_json::from_str(&answer.text) {
-        Ok(read) => Ok((answer.text, read)),
+    let response = request.send(session).await?;
+    match serde_json::from_str(&response.text) {
+        Ok(read) => Ok((response.text, read)),
         Err(error) => Err(Failure::local(format!("cannot parse the response: {error}\n"))),
     }
 }

@@ -1,5 +1,5 @@
-//! Counters of this process, in one registry. Modules that count depend on this one, and it depends on none of them.
-//! `pd-http` serves `GET /metrics`, and `docs/metrics.md` lists all names.
+//! Counters of this process, in one registry. Modules that count depend on this one, and it depends on none
+//! of them. `pd-http` serves `GET /metrics`, and `docs/metrics.md` lists all names.
 //!
 //! Hot paths count without a lock and never look up a label.
 
@@ -86,8 +86,8 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Registers a collector: at each scrape `read` exports the counters of one owner. It must not wait, and must begin
-    /// the same families each time.
+    /// Registers a collector: at each scrape `read` exports the counters of one owner. It must not wait, and
+    /// must begin the same families each time.
     pub fn register(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
         CounterReader::new(read).and_then(|reader| self.registry.register(Box::new(reader))).expect(NAMED);
     }

@@ -1,5 +1,5 @@
-//! What holds operators back. The planner asks about limits and stores far too often to count each answer, so the
-//! cluster's owner looks once per second.
+//! What holds operators back. The planner asks about limits and stores far too often to count each response,
+//! so the cluster's owner looks once per second.
 
 use prometheus::{IntCounterVec, Registry};
 use scheduler::{OperatorKind, Planner, RefusalKind, Time};

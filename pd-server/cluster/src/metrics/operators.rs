@@ -221,8 +221,8 @@ fn scheduler_of(cause: Cause) -> Option<SchedulerName> {
     }
 }
 
-/// The stores that get or lose a replica or a leader. A leader transfer that is only a step in the move of a replica does
-/// not count.
+/// The stores that get or lose a replica or a leader. A leader transfer that is only a step in the move of a
+/// replica does not count.
 fn moves(view: &OperatorView) -> Vec<(StoreId, &'static str)> {
     if let [Step::TransferLeader { from, to }] = view.steps.as_slice() {
         return vec![(*from, "out"), (to.store, "in")];

@@ -1,6 +1,6 @@
-//! The operator log. The log of the process gets one line when an operator ends, and its start and steps only at the level
-//! `debug`. The newest lines of all kinds are kept in memory, and so is the last operator of each Region for a while after its
-//! end. The log also counts the operators of the last hour.
+//! The operator log. The log of the process gets one line when an operator ends, and its start and steps only
+//! at the level `debug`. The newest lines of all kinds are kept in memory, and so is the last operator of
+//! each Region for a while after its end. The log also counts the operators of the last hour.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use crate::operators::{ClockOrigin, OperatorRecord, OperatorStatus};
 const LINES_MAX: usize = 1_024;
 /// Time for which an operator is kept after its end.
 const RECORD_MS: u64 = 10 * 60 * 1_000;
-/// Most ended operators in memory. The oldest one is dropped for a new one. A busy cluster ends some thousands of
-/// operators in ten minutes.
+/// Most ended operators in memory. The oldest one is dropped for a new one. A busy cluster ends some
+/// thousands of operators in ten minutes.
 const RECORDS_MAX: usize = 16_384;
 /// Most bytes of keys in all of these operators. A split that a person requested can name many keys.
 const RECORDS_BYTES_MAX: usize = 8 << 20;

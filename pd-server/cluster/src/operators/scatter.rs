@@ -34,7 +34,8 @@ pub struct Scattered {
 }
 
 impl Scattered {
-    /// Percentage of the Regions whose operators have started or are queued, or that are in the right place already.
+    /// Percentage of the Regions whose operators have started or are queued, or that are in the right place
+    /// already.
     pub fn finished_percentage(&self) -> u64 {
         percentage(self.requested.saturating_sub(self.failed.len()), self.requested)
     }
@@ -46,9 +47,9 @@ pub fn percentage(part: usize, all: usize) -> u64 {
 }
 
 impl Cluster {
-    /// Starts operators that spread the Regions of a group over the stores. Regions that are rejected are tried again
-    /// up to `retries` times. Regions with data queue for the store limits unless `skips_limits` is set. The error is
-    /// `BadRequest` if the name of the group is too long.
+    /// Starts operators that spread the Regions of a group over the stores. Regions that are rejected are
+    /// tried again up to `retries` times. Regions with data queue for the store limits unless `skips_limits`
+    /// is set. The error is `BadRequest` if the name of the group is too long.
     pub async fn scatter(
         &self,
         regions: Vec<RegionId>,
@@ -85,9 +86,9 @@ impl Cluster {
         }
     }
 
-    /// Splits Regions at these keys, and waits until the stores have done so. Returns the Regions that start at one of
-    /// the keys. They are fewer than the keys if the time was too short. Rejected immediately while scheduling is halted, and
-    /// if a key is too long.
+    /// Splits Regions at these keys, and waits until the stores have done so. Returns the Regions that start
+    /// at one of the keys. They are fewer than the keys if the time was too short. Rejected immediately while
+    /// scheduling is halted, and if a key is too long.
     pub async fn split_at(&self, keys: &BTreeSet<Bytes>) -> Result<Vec<RegionId>, CallError> {
         if self.halted() {
             return Err(CallError::Planner(Refusal::Halted));

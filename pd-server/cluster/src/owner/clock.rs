@@ -7,14 +7,14 @@ use scheduler::Time;
 
 use crate::operators::ClockOrigin;
 
-/// The wall time in nanoseconds since 1970, by the clock that the members keep in step. Use it for times that are
-/// stored, because the next leader reads them.
+/// The wall time in nanoseconds since 1970, by the clock that the members keep in step. Use it for times that
+/// are stored, because the next leader reads them.
 pub(crate) fn guarded_ns(clock: &WallClock) -> i64 {
     i64::try_from(clock.now_ns()).unwrap_or(i64::MAX)
 }
 
-/// The planner's clock in one leader term. It follows the monotonic clock, so changes of the wall clock do not affect
-/// it.
+/// The planner's clock in one leader term. It follows the monotonic clock, so changes of the wall clock do
+/// not affect it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlannerClock {
     began: Instant,
@@ -23,8 +23,8 @@ pub(crate) struct PlannerClock {
 }
 
 impl PlannerClock {
-    /// Starts the clock at `begin`, when the wall clock shows `wall_ns`. This must be the time of [`guarded_ns`],
-    /// because it is compared with times that earlier leaders stored.
+    /// Starts the clock at `begin`, when the wall clock shows `wall_ns`. This must be the time of
+    /// [`guarded_ns`], because it is compared with times that earlier leaders stored.
     pub fn start(begin: Time, wall_ns: i64) -> PlannerClock {
         PlannerClock { began: Instant::now(), begin, wall_ns }
     }

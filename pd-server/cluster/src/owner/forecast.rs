@@ -1,4 +1,5 @@
-//! Runs forecasts, one at a time. A forecast, which `scheduler` computes, shows the moves that a change would cause.
+//! Runs forecasts, one at a time. A forecast, which `scheduler` computes, shows the moves that a change would
+//! cause.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,8 @@ use scheduler::{ClusterChange, Forecast, Refusal};
 use crate::Cluster;
 use crate::owner::requests::CallError;
 
-/// Longest time for the planning, without the copy of the Regions. A forecast that takes longer shows the first moves.
+/// Longest time for the planning, without the copy of the Regions. A forecast that takes longer shows the
+/// first moves.
 const PLANNING_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
@@ -25,8 +27,8 @@ pub enum ForecastError {
 }
 
 impl Cluster {
-    /// Forecasts the planner's moves after `change`. The forecast runs on its own thread and reads the published
-    /// Regions. So the owner only has to copy its stores.
+    /// Forecasts the planner's moves after `change`. The forecast runs on its own thread and reads the
+    /// published Regions. So the owner only has to copy its stores.
     pub async fn forecast(
         &self,
         change: ClusterChange,

@@ -1,5 +1,5 @@
-//! Requests that need IDs: new peers, and the new Regions of splits. They wait while IDs are reserved, and are then
-//! tried again. Also keeps the allocator above the IDs that stores report.
+//! Requests that need IDs: new peers, and the new Regions of splits. They wait while IDs are reserved, and
+//! are then tried again. Also keeps the allocator above the IDs that stores report.
 
 use std::time::Duration;
 
@@ -104,8 +104,8 @@ impl Owner {
         }
     }
 
-    /// Stores can use IDs that this group never allocated, for example after `pd-recover` with too low an ID. Rejecting
-    /// them would lock the stores out, so allocation continues above them.
+    /// Stores can use IDs that this group never allocated, for example after `pd-recover` with too low an ID.
+    /// Rejecting them would lock the stores out, so allocation continues above them.
     pub(super) fn check_reported_ids(&mut self) {
         let highest = self.planner.highest_id();
         if self.is_checking_ids || highest <= self.checked_id || self.planner.is_shadow() {
@@ -128,7 +128,10 @@ impl Owner {
         let Ok(raised) = raised else { return };
         self.checked_id = highest;
         if let Some(last_id) = raised {
-            warn!(id = highest, last_id, "a store uses an ID that was never allocated, so IDs continue far above it");
+            warn!(
+                id = highest,
+                last_id, "a store uses an ID that was never allocated, so IDs continue far above it"
+            );
             self.planner.use_ids_above(last_id);
         }
     }

@@ -1,4 +1,5 @@
-//! Measures how busy the cluster owner is. With these metrics, users can see that a queue grows before it is full.
+//! Measures how busy the cluster owner is. With these metrics, users can see that a queue grows before it is
+//! full.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

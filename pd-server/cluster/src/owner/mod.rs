@@ -1,6 +1,6 @@
-//! The owner of the planner: one thread with one loop. Events come in through bounded channels, and effects go out. The
-//! loop waits only for events. Writes and reservations of IDs run as background tasks, which report their results as
-//! events.
+//! The owner of the planner: one thread with one loop. Events come in through bounded channels, and effects
+//! go out. The loop waits only for events. Writes and reservations of IDs run as background tasks, which
+//! report their results as events.
 
 pub(crate) mod clock;
 pub(crate) mod forecast;
@@ -34,7 +34,7 @@ use tracing::{debug, info, warn};
 use self::clock::{PlannerClock, guarded_ns};
 use self::ids::WaitingForIds;
 use self::load::OwnerLoad;
-use self::requests::{CallError, HeartbeatBatch, Request, StoreAnswer};
+use self::requests::{CallError, HeartbeatBatch, Request, StoreResponse};
 use self::streams::{HeartbeatStreams, SendResult, StoreMessage, Unbound};
 use crate::metrics::Metrics;
 use crate::operators::log::OperatorLog;
@@ -53,14 +53,14 @@ use crate::{Stores, records};
 const ROUND_REQUESTS: usize = 256;
 /// Most batches of heartbeats handled in one round. Requests never wait for more than these.
 const ROUND_BATCHES: usize = 8;
-/// Pause after all waiting heartbeats are handled. Without it, each heartbeat of a thousand stores would wake the
-/// thread. The first heartbeat after a pause is handled immediately.
+/// Pause after all waiting heartbeats are handled. Without it, each heartbeat of a thousand stores would wake
+/// the thread. The first heartbeat after a pause is handled immediately.
 const HEARTBEATS_PAUSE: Duration = Duration::from_millis(1);
-/// Interval of three checks: the minimum of the resolved timestamps, the records of stores that became silent, and
-/// whether prepared stores can go into service.
+/// Interval of three checks: the minimum of the resolved timestamps, the records of stores that became
+/// silent, and whether prepared stores can go into service.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
-/// The next tick waits for this multiple of the last one's duration, up to [`TICK_REST_MAX`]. Every change of a rule and every
-/// store that connects requests a tick, so without a rest, ticks could starve heartbeats.
+/// The next tick waits for this multiple of the last one's duration, up to [`TICK_REST_MAX`]. Every change of
+/// a rule and every store that connects requests a tick, so without a rest, ticks could starve heartbeats.
 const TICK_REST: u32 = 9;
 const TICK_REST_MAX: Duration = Duration::from_millis(100);
 
@@ -280,8 +280,8 @@ impl Owner {
                     Unbound::Replaced => self.planner.handle_stream_opened(now, StoreId(store)),
                     Unbound::Last => {
                         self.planner.handle_stream_closed(now, StoreId(store));
-                        // The store is silent from now on. Its last heartbeat is stored, so that the next leader knows
-                        // when the silence began.
+                        // The store is silent from now on. Its last heartbeat is stored, so that the next
+                        // leader knows when the silence began.
                         if self.records.heartbeat_to_keep(store).is_some() {
                             self.writes.push(StoreChange::Heartbeat(store));
                         }
@@ -353,7 +353,7 @@ impl Owner {
         }
     }
 
-    fn store_heartbeat(&mut self, now: Time, stats: StoreHeartbeat) -> Result<StoreAnswer, CallError> {
+    fn store_heartbeat(&mut self, now: Time, stats: StoreHeartbeat) -> Result<StoreResponse, CallError> {
         let (id, began) = (stats.store_id, Instant::now());
         let (reported, traffic) = (records::store_stats(&stats), records::store_traffic(&stats));
         let scores = records::network_scores(&stats);
@@ -379,7 +379,11 @@ impl Owner {
         self.metrics.stores.of(id).store_heartbeats_took.record_time(began.elapsed(), 1);
         let hanging_stores =
             self.planner.take_hanging_stores(now, reported.store).iter().map(|id| id.0).collect();
-        Ok(StoreAnswer { cluster_version: self.records.cluster_version().to_string(), state, hanging_stores })
+        Ok(StoreResponse {
+            cluster_version: self.records.cluster_version().to_string(),
+            state,
+            hanging_stores,
+        })
     }
 
     pub(crate) fn copy_heartbeats(&mut self, heartbeats: Vec<(i64, StoreHeartbeat)>) {
@@ -458,8 +462,8 @@ impl Owner {
         self.publish();
     }
 
-    /// The cluster version comes only from the configuration, which already contains a version that a store's record
-    /// raised. A version that was read before `records` is older than the one in `records`.
+    /// The cluster version comes only from the configuration, which already contains a version that a store's
+    /// record raised. A version that was read before `records` is older than the one in `records`.
     fn follow_version(&mut self) {
         let version = self.tasks.replicated_config.now().cluster_version.0.clone();
         if version != self.configured_version {
@@ -519,8 +523,8 @@ impl Owner {
         self.planner.handle_recorded_job(now, job, began);
     }
 
-    /// Records in the configuration that a job of `balance-range-scheduler` has begun or is over. The planner repeats the
-    /// end if this fails.
+    /// Records in the configuration that a job of `balance-range-scheduler` has begun or is over. The planner
+    /// repeats the end if this fails.
     fn record_job(&self, job: u64, is_over: bool) {
         let (replicated_config, writer) = (self.tasks.replicated_config.clone(), self.tasks.writer.clone());
         // The next leader counts the timeout of the job from this time.
@@ -556,15 +560,15 @@ impl Owner {
         let (replicated_config, requests) = (tasks.replicated_config.clone(), tasks.requests.clone());
         tasks.runtime.spawn(async move {
             let result = next.write(&writer, keys).await;
-            // The write may have raised the cluster version. A caller who gets a response after this must see the new
-            // one.
+            // The write may have raised the cluster version. A caller who gets a response after this must see
+            // the new one.
             replicated_config.refreshed().await;
             let _ = requests.send(Request::StoreWritten(result)).await;
         });
     }
 
-    /// Stores the time of the last heartbeat of stores that became silent. This happens once per store, because no
-    /// newer heartbeat arrives.
+    /// Stores the time of the last heartbeat of stores that became silent. This happens once per store,
+    /// because no newer heartbeat arrives.
     fn keep_records(&mut self) {
         let (planner, now) = (&self.planner, self.now());
         let is_silent = |id| planner.store_summary(now, StoreId(id)).is_some_and(|s| s.health.is_silent());

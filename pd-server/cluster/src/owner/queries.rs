@@ -1,5 +1,5 @@
-//! Read-only queries to the planner for the web page and the metrics. Their number and duration are limited, because
-//! heartbeats come first.
+//! Read-only queries to the planner for the web page and the metrics. Their number and duration are limited,
+//! because heartbeats come first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,8 +34,9 @@ impl KnownStore {
     }
 }
 
-/// Lets one kind of caller send only one query to the planner at a time. A query keeps its permit until the planner has
-/// run it, even if its caller has given up. Other callers wait for the permit until they time out.
+/// Lets one kind of caller send only one query to the planner at a time. A query keeps its permit until the
+/// planner has run it, even if its caller has given up. Other callers wait for the permit until they time
+/// out.
 pub struct PlannerQueries(Arc<Semaphore>);
 
 impl Default for PlannerQueries {
@@ -45,7 +46,8 @@ impl Default for PlannerQueries {
 }
 
 impl PlannerQueries {
-    /// Runs `query` on the owner's thread, between two of its events. Returns `None` if there is no response within `max_wait`.
+    /// Runs `query` on the owner's thread, between two of its events. Returns `None` if there is no response
+    /// within `max_wait`.
     pub async fn ask<T: Send + 'static>(
         &self,
         cluster: &Cluster,

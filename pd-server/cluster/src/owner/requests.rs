@@ -48,7 +48,7 @@ pub enum CallError {
 }
 
 #[derive(Clone, Debug)]
-pub struct StoreAnswer {
+pub struct StoreResponse {
     pub cluster_version: String,
     /// The state that PD decided for the store.
     pub state: metapb::NodeState,
@@ -64,7 +64,7 @@ pub enum Request {
     Store(Box<StoreChange>),
     StoreHeartbeat {
         stats: Box<StoreHeartbeat>,
-        reply: ReplySender<StoreAnswer>,
+        reply: ReplySender<StoreResponse>,
     },
     /// Heartbeats that a shadow has read from tikv/pd, each with its time in nanoseconds since 1970.
     CopiedHeartbeats(Vec<(i64, StoreHeartbeat)>),
@@ -111,7 +111,8 @@ pub enum Request {
     Summaries(oneshot::Sender<Vec<StoreSummary>>),
     /// The newest lines of the operator log, oldest first.
     OperatorLog(oneshot::Sender<OperatorLogView>),
-    /// Result of a background task: the record is written. `false` means that the configuration changed meanwhile.
+    /// Result of a background task: the record is written. `false` means that the configuration changed
+    /// meanwhile.
     StoreWritten(Result<bool, KvError>),
     /// Result of a background task that wrote the minimum of the resolved timestamps.
     MinResolvedWritten {
@@ -121,7 +122,10 @@ pub enum Request {
     /// Result of a background task that reserved IDs.
     IdsReserved(Result<IdRange, IdError>),
     /// Result of a background task that compared a reported ID with the allocated ones.
-    IdsChecked { highest: u64, raised: Result<Option<u64>, IdError> },
+    IdsChecked {
+        highest: u64,
+        raised: Result<Option<u64>, IdError>,
+    },
 }
 
 /// Sends the owner a request and waits for its response.

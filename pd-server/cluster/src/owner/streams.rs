@@ -9,11 +9,11 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{self};
 use tokio_util::sync::CancellationToken;
 
-/// Most messages that wait for a store. A store runs far fewer operators at a time. Commands beyond this limit are
-/// dropped, because the planner repeats them.
+/// Most messages that wait for a store. A store runs far fewer operators at a time. Commands beyond this
+/// limit are dropped, because the planner repeats them.
 pub const OUTBOX_MAX: usize = 1_024;
-/// If the queue of a store stays full for this time, its stream is closed. The store opens a new one when it works
-/// again.
+/// If the queue of a store stays full for this time, its stream is closed. The store opens a new one when it
+/// works again.
 pub const SEND_LIMIT: Duration = Duration::from_secs(5);
 
 /// A message to a store, on its heartbeat stream.
@@ -37,7 +37,8 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Returns a new outbox, the receiver of its messages, and a token that is cancelled when the stream must end.
+    /// Returns a new outbox, the receiver of its messages, and a token that is cancelled when the stream must
+    /// end.
     pub fn new() -> (Self, mpsc::Receiver<StoreMessage>, CancellationToken) {
         static STREAMS: AtomicU64 = AtomicU64::new(1);
         let (sender, receiver) = mpsc::channel(OUTBOX_MAX);
@@ -46,8 +47,8 @@ impl Outbox {
         (outbox, receiver, broken)
     }
 
-    /// Waits until there is space, then sends a message. Only the stream's own task may wait like this. Returns false
-    /// if the stream has ended.
+    /// Waits until there is space, then sends a message. Only the stream's own task may wait like this.
+    /// Returns false if the stream has ended.
     pub async fn send(&self, message: StoreMessage) -> bool {
         self.sender.send(message).await.is_ok()
     }
@@ -83,9 +84,9 @@ pub struct HeartbeatStreams {
     by_store: BTreeMap<u64, StoreStreams>,
 }
 
-/// The streams that have registered for one store. The last one gets the commands. The others are kept, because the last
-/// one may be that of another store: if several stores share a connection, a stream can register for the wrong one until
-/// its first heartbeat.
+/// The streams that have registered for one store. The last one gets the commands. The others are kept,
+/// because the last one may be that of another store: if several stores share a connection, a stream can
+/// register for the wrong one until its first heartbeat.
 #[derive(Default)]
 struct StoreStreams {
     outboxes: Vec<Outbox>,
@@ -104,8 +105,9 @@ pub enum Unbound {
 }
 
 impl HeartbeatStreams {
-    /// Binds a stream to a store. `is_certain` is false if the store has not sent a heartbeat on this stream yet. It then
-    /// gets the commands only if the store has no other stream. Returns true if the commands go to another stream now.
+    /// Binds a stream to a store. `is_certain` is false if the store has not sent a heartbeat on this stream
+    /// yet. It then gets the commands only if the store has no other stream. Returns true if the commands go
+    /// to another stream now.
     pub fn bind(&mut self, store: u64, outbox: Outbox, is_certain: bool) -> bool {
         let streams = self.by_store.entry(store).or_default();
         if streams.outboxes.last() == Some(&outbox) {

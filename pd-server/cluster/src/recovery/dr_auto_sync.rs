@@ -1,7 +1,8 @@
-//! Runs the DR Auto-Sync replication mode while this member leads. The state transitions are in [`DrState::next`].
+//! Runs the DR Auto-Sync replication mode while this member leads. The state transitions are in
+//! [`DrState::next`].
 //!
-//! The state is a key of the group. Stores learn a state once it is written. Each state has an ID of its own, with which
-//! stores and Regions confirm it.
+//! The state is a key of the group. Stores learn a state once it is written. Each state has an ID of its own,
+//! with which stores and Regions confirm it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -40,7 +41,8 @@ pub struct DrStatus {
     pub available_stores: Vec<u64>,
     /// True if no Region may be split.
     pub pauses_splits: bool,
-    /// Number of Regions that have reported that their data is in both data centres. 0 except in `sync_recover`.
+    /// Number of Regions that have reported that their data is in both data centres. 0 except in
+    /// `sync_recover`.
     pub recovered_regions: usize,
     /// Number of all Regions. 0 except in `sync_recover`.
     pub all_regions: usize,
@@ -89,7 +91,8 @@ impl Cluster {
         self.replicated_config.now().replication_mode.is_dr_auto_sync()
     }
 
-    /// The state of DR Auto-Sync. `None` in the mode `majority`, and until this leader has read or written a state.
+    /// The state of DR Auto-Sync. `None` in the mode `majority`, and until this leader has read or written a
+    /// state.
     pub fn dr_status(&self) -> Option<Arc<DrStatus>> {
         self.dr_auto_sync.status.load_full()
     }
@@ -129,8 +132,8 @@ impl DrAutoSync {
         *self.confirmations.lock() = Confirmations { state_id, ..Confirmations::default() };
     }
 
-    /// Whether this leader has all confirmations of a stored state. Stores repeat theirs with each heartbeat, but an idle
-    /// Region sends its own only once, perhaps to an earlier leader.
+    /// Whether this leader has all confirmations of a stored state. Stores repeat theirs with each heartbeat,
+    /// but an idle Region sends its own only once, perhaps to an earlier leader.
     fn has_confirmations(&self, state: DrState, state_id: u64, regions: usize) -> bool {
         let (known_id, confirmed) = {
             let confirmations = self.confirmations.lock();
@@ -261,7 +264,8 @@ impl DrLeader {
         })
     }
 
-    /// The voters that the placement rules put into primary and into DR. As in tikv/pd, only rules for all keys count.
+    /// The voters that the placement rules put into primary and into DR. As in tikv/pd, only rules for all
+    /// keys count.
     fn voters_by_rules(&self, settings: &Settings) -> (usize, usize) {
         let config = &settings.replication_mode.dr_auto_sync;
         let (rule_set, stores) = (self.cluster.placement_rules(), self.cluster.stores());
@@ -306,20 +310,21 @@ impl DrLeader {
         }
         // The end of the Regions that were visited. `None` after the last one.
         let mut end = Some(Bytes::new());
-        let look = |region: &RegionRef<'_>| {
+        let visit = |region: &RegionRef<'_>| {
             let version = dr.confirmations.lock().regions.get(&region.id().0).copied();
             let is_next = end.as_ref().is_some_and(|end| *end == region.start_key());
-            let goes_on = is_next && version == Some(region.epoch().version);
-            if goes_on {
+            let should_continue = is_next && version == Some(region.epoch().version);
+            if should_continue {
                 end = Some(region.end_key()).filter(|end| !end.is_empty());
             }
-            goes_on
+            should_continue
         };
-        RegionScan::new(b"", b"").visit_remaining(regions, &self.cluster.region_passes, look).await;
+        RegionScan::new(b"", b"").visit_remaining(regions, &self.cluster.region_passes, visit).await;
         end.is_none()
     }
 
-    /// Writes the next state. Returns `None` if the configuration or the state has changed since they were read.
+    /// Writes the next state. Returns `None` if the configuration or the state has changed since they were
+    /// read.
     async fn change(
         &self,
         state: DrState,
@@ -364,8 +369,9 @@ impl DrLeader {
     }
 }
 
-/// Divides the voters of a rule between primary and DR, in proportion to the stores that the rule allows in each. If it
-/// allows any in DR, at least one voter counts there, because rounding must not make replication asynchronous.
+/// Divides the voters of a rule between primary and DR, in proportion to the stores that the rule allows in
+/// each. If it allows any in DR, at least one voter counts there, because rounding must not make replication
+/// asynchronous.
 fn divide_voters(voters: usize, primary_stores: usize, dr_stores: usize) -> (usize, usize) {
     if dr_stores == 0 {
         return (if primary_stores == 0 { 0 } else { voters }, 0);

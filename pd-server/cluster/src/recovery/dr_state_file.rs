@@ -1,6 +1,6 @@
-//! Keeps the DR Auto-Sync state that this member has applied in the file `DR_STATE` of its data directory. If the
-//! primary data centre is lost together with a majority of the members, this file tells an operator whether the other
-//! data centre has all acknowledged writes.
+//! Keeps the DR Auto-Sync state that this member has applied in the file `DR_STATE` of its data directory. If
+//! the primary data centre is lost together with a majority of the members, this file tells an operator
+//! whether the other data centre has all acknowledged writes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

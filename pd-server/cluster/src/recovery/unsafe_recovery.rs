@@ -1,7 +1,7 @@
 //! Runs an unsafe recovery ([`scheduler::Recovery`]) while this member leads. Scheduling is halted meanwhile.
 //!
-//! The planner's thread takes no part, because the reports of all replicas of a large cluster take seconds to compare.
-//! Nothing is stored: the recovery ends with the leader term, and a person starts it again.
+//! The planner's thread takes no part, because the reports of all replicas of a large cluster take seconds to
+//! compare. Nothing is stored: the recovery ends with the leader term, and a person starts it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use crate::owner::requests::{CallError, StoreAnswer};
+use crate::owner::requests::{CallError, StoreResponse};
 use crate::regions::scan::RegionScan;
 use crate::stores::refusal::StoreRefusal;
 use crate::{Cluster, LeaderSession, NotBootstrapped};
@@ -33,8 +33,8 @@ const LOOK: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 pub struct RecoveryOrder {
     pub lost: BTreeSet<u64>,
-    /// All silent stores are lost, too. Regions whose replicas have damaged logs are recovered even if they have lost no
-    /// store.
+    /// All silent stores are lost, too. Regions whose replicas have damaged logs are recovered even if they
+    /// have lost no store.
     pub auto_detect: bool,
     pub timeout: Duration,
     /// A plan is sent again after this time without a report.
@@ -98,8 +98,8 @@ impl UnsafeRecovery {
 }
 
 impl LeaderSession {
-    /// Starts a recovery. Returns once the lost stores are removed permanently. The rest runs in the background, until it is
-    /// done or this leader term is over.
+    /// Starts a recovery. Returns once the lost stores are removed permanently. The rest runs in the
+    /// background, until it is done or this leader term is over.
     pub async fn remove_failed_stores(
         &self,
         order: RecoveryOrder,
@@ -133,10 +133,10 @@ impl Cluster {
     /// Looks at the last recovery of this leader term, which may still run.
     pub async fn with_recovery<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&mut Option<TimedRecovery>) -> T + Send + 'static,
+        visit: impl FnOnce(&mut Option<TimedRecovery>) -> T + Send + 'static,
     ) -> Result<T, CallError> {
         let recovery = Arc::clone(&self.recovery);
-        let looked = tokio::task::spawn_blocking(move || look(&mut recovery.last.lock()));
+        let looked = tokio::task::spawn_blocking(move || visit(&mut recovery.last.lock()));
         looked.await.map_err(|_| CallError::Over)
     }
 
@@ -151,7 +151,7 @@ impl Cluster {
         store: u64,
         step: u64,
         replicas: Vec<ReplicaReport>,
-    ) -> Result<StoreAnswer, CallError> {
+    ) -> Result<StoreResponse, CallError> {
         let stores = self.stores();
         let record = stores.table.get(&store).ok_or(StoreRefusal::NotFound(store))?;
         let state = record.meta.node_state();
@@ -165,14 +165,15 @@ impl Cluster {
             }
         })
         .await?;
-        Ok(StoreAnswer {
+        Ok(StoreResponse {
             cluster_version: stores.cluster_version.to_string(),
             state,
             hanging_stores: Vec::new(),
         })
     }
 
-    /// Returns the lost stores and the remaining ones. The flag of a remaining store says whether it can lead.
+    /// Returns the lost stores and the remaining ones. The flag of a remaining store says whether it can
+    /// lead.
     async fn divide_stores(
         &self,
         order: &RecoveryOrder,
@@ -220,7 +221,7 @@ impl Cluster {
     async fn regions_without(&self, left: &BTreeMap<StoreId, bool>) -> Vec<RegionMeta> {
         let mut lost = Vec::new();
         let mut scan = RegionScan::new(b"", b"");
-        let look = |region: &scheduler::RegionRef<'_>| {
+        let visit = |region: &scheduler::RegionRef<'_>| {
             if !region.peers().any(|peer| left.contains_key(&peer.store)) {
                 lost.push(RegionMeta {
                     id: region.id(),
@@ -232,12 +233,12 @@ impl Cluster {
             }
             true
         };
-        scan.visit_remaining(self.regions().reported(), &self.region_passes, look).await;
+        scan.visit_remaining(self.regions().reported(), &self.region_passes, visit).await;
         lost
     }
 
-    /// Halts scheduling, and removes the lost stores permanently, so that they cannot come back with old data. Returns them, and
-    /// what the recovery needs.
+    /// Halts scheduling, and removes the lost stores permanently, so that they cannot come back with old
+    /// data. Returns them, and what the recovery needs.
     async fn prepare(
         &self,
         order: &RecoveryOrder,
@@ -282,8 +283,8 @@ impl Cluster {
                 Ok(last_id) => {
                     let count = u64::from(count);
                     let reserved = IdRange { first: last_id - (count - 1), count };
-                    // Otherwise, the planner would take the new Regions for recent splits until its stock of lower IDs is
-                    // used up, and would not merge them.
+                    // Otherwise, the planner would take the new Regions for recent splits until its stock of
+                    // lower IDs is used up, and would not merge them.
                     self.plan(move |planner, _| planner.use_ids_above(last_id)).await?;
                     self.with_recovery(move |last| {
                         if let Some(timed) = last {
@@ -348,7 +349,8 @@ async fn recover(
     cluster.apply_configuration().await;
 }
 
-/// False for all nodes of TiFlash. Its compute nodes register as `tiflash_compute`, and cannot hold a replica at all.
+/// False for all nodes of TiFlash. Its compute nodes register as `tiflash_compute`, and cannot hold a replica
+/// at all.
 fn can_lead(labels: &[StoreLabel]) -> bool {
     !labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"))
 }

@@ -1,5 +1,5 @@
-//! Buckets are the parts of a Region for which its leader reports traffic separately, to show which part is hot. They
-//! are kept only in memory, because leaders report them again and again.
+//! Buckets are the parts of a Region for which its leader reports traffic separately, to show which part is
+//! hot. They are kept only in memory, because leaders report them again and again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,15 +15,16 @@ use crate::regions::routes::Routes;
 
 /// Bytes of an entry in addition to its message.
 const ENTRY_BYTES: usize = 128;
-/// When the memory is full, one in this many rejected reports starts a search for Regions that no longer exist. The
-/// search visits every entry.
+/// When the memory is full, one in this many rejected reports starts a search for Regions that no longer
+/// exist. The search visits every entry.
 const SWEEP_EVERY: u64 = 65_536;
 
-/// A Region is not split if one part would get less than its traffic divided by this number. The other part would be as
-/// hot as before.
+/// A Region is not split if one part would get less than its traffic divided by this number. The other part
+/// would be as hot as before.
 const PARTS_PER_LOAD: u128 = 10;
 
-/// The period of a report that names none, as the first one after a start of TiKV can. TiKV reports this often.
+/// The period of a report that names none, as the first one after a start of TiKV can. TiKV reports this
+/// often.
 const DEFAULT_PERIOD_MS: u64 = 10_000;
 /// A bucket is hot in a report if one of its [`rates`] is above these, as in tikv/pd.
 const HOT_RATES: [u64; 4] = [8 << 10, 128, 1 << 10, 32];
@@ -53,8 +54,8 @@ struct BucketTable {
 #[derive(Clone, Debug)]
 struct RegionBuckets {
     report: Arc<metapb::Buckets>,
-    /// The hot degree of each bucket. It rises by one with each report in which the bucket is hot, and falls by one with each
-    /// other report.
+    /// The hot degree of each bucket. It rises by one with each report in which the bucket is hot, and falls
+    /// by one with each other report.
     degrees: Vec<i8>,
 }
 
@@ -101,13 +102,15 @@ impl Buckets {
         self.0.lock().by_region.get(&region.0).cloned()
     }
 
-    /// The boundary between two buckets of a Region that halves its traffic best. None if no boundary is of use.
+    /// The boundary between two buckets of a Region that halves its traffic best. None if no boundary is of
+    /// use.
     pub fn split_key(&self, region: RegionId) -> Option<Bytes> {
         halving_key(&*self.get(region)?)
     }
 
-    /// The keys and the degree of the bucket with the highest hot degree. Among equal ones, it is the one with the most traffic.
-    /// None if all buckets of the Region are equally hot, or if all degrees are negative.
+    /// The keys and the degree of the bucket with the highest hot degree. Among equal ones, it is the one
+    /// with the most traffic. None if all buckets of the Region are equally hot, or if all degrees are
+    /// negative.
     pub fn hottest(&self, region: RegionId) -> Option<(KeyRange, u64)> {
         self.with_degrees(region)?.hottest()
     }
@@ -119,7 +122,8 @@ impl Buckets {
 }
 
 impl RegionBuckets {
-    /// Boundaries can move between reports, so a bucket continues with the highest degree of the former buckets that it overlaps.
+    /// Boundaries can move between reports, so a bucket continues with the highest degree of the former
+    /// buckets that it overlaps.
     fn new(report: metapb::Buckets, former: Option<&RegionBuckets>) -> RegionBuckets {
         let mut inherited: Vec<Option<i8>> = vec![None; report.keys.len().saturating_sub(1)];
         let is_before = |key: &Bytes, end: &Bytes| end.is_empty() || key < end;

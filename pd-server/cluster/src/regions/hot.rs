@@ -14,8 +14,8 @@ pub struct HotStore {
 }
 
 impl Cluster {
-    /// The stores with these IDs, or all if there are none. A hot Region is listed after `hot-region-cache-hits-threshold`
-    /// reports. The time is the planner's, like those of the reports.
+    /// The stores with these IDs, or all if there are none. A hot Region is listed after
+    /// `hot-region-cache-hits-threshold` reports. The time is the planner's, like those of the reports.
     pub async fn hot_stores(
         &self,
         kind: LoadKind,

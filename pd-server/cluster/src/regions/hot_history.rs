@@ -1,6 +1,6 @@
-//! The history of hot Regions. The leader writes it to files of its own, because most of it is never read: memory would
-//! cost more, and the replicated state would store it on every member. So each member has the history only for the time
-//! in which it led.
+//! The history of hot Regions. The leader writes it to files of its own, because most of it is never read:
+//! memory would cost more, and the replicated state would store it on every member. So each member has the
+//! history only for the time in which it led.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -22,7 +22,8 @@ use tracing::warn;
 
 use crate::LeaderSessions;
 
-/// Size of a file, and number of older ones. Together they hold the usual 7 days of three stores with 64 hot Regions each.
+/// Size of a file, and number of older ones. Together they hold the usual 7 days of three stores with 64 hot
+/// Regions each.
 const ROTATION: Rotation = Rotation { bytes_max: 16 << 20, age_max: None, files_max: Some(7) };
 /// Most records in a response. They take about 10 MiB.
 const RECORDS_MAX: usize = 32_768;
@@ -41,8 +42,8 @@ enum HotRegionType {
     Write,
 }
 
-/// A replica of a hot Region at one moment. The file has one record per line, in the form of tikv/pd's responses. Rates are per
-/// second.
+/// A replica of a hot Region at one moment. The file has one record per line, in the form of tikv/pd's
+/// responses. Rates are per second.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HotRegionRecord {
     /// In ms since 1970.
@@ -151,7 +152,8 @@ impl HotHistory {
         }
     }
 
-    /// The wanted records of the last `days`, the oldest first. The error says that there are too many. Blocks on the disk.
+    /// The wanted records of the last `days`, the oldest first. The error says that there are too many.
+    /// Blocks on the disk.
     pub fn read(&self, filter: &HistoryFilter, days: u64) -> Result<Vec<HotRegionRecord>, String> {
         let kept_ms = i64::try_from(days).unwrap_or(i64::MAX).saturating_mul(DAY_MS);
         let since = now_ms().saturating_sub(kept_ms);

@@ -45,8 +45,8 @@ impl LeaderSession {
         Keyspaces { writer: self.writer.clone(), keys: self.keys.clone() }
     }
 
-    /// Bootstraps the cluster and creates its first keyspaces. Both happen even if the caller gives up, because its retry
-    /// would only be told that the cluster exists.
+    /// Bootstraps the cluster and creates its first keyspaces. Both happen even if the caller gives up,
+    /// because its retry would only be told that the cluster exists.
     pub async fn bootstrap_with_keyspaces(
         self: &Arc<Self>,
         store: Option<metapb::Store>,
@@ -61,8 +61,9 @@ impl LeaderSession {
         run_to_completion(bootstrap).await.map_err(CallError::from)?
     }
 
-    /// Creates the keyspaces that the configuration names. As in tikv/pd, this happens once, after the bootstrap. It does
-    /// not wait for their Regions, because the store sends no heartbeats before the response to its request.
+    /// Creates the keyspaces that the configuration names. As in tikv/pd, this happens once, after the
+    /// bootstrap. It does not wait for their Regions, because the store sends no heartbeats before the
+    /// response to its request.
     async fn create_first_keyspaces(self: &Arc<Self>) {
         let names = self.pd.replicated_config.now().keyspace.pre_alloc.clone().unwrap_or_default();
         let (keyspaces, state) = (self.keyspaces(), KeyspaceState::Enabled);
@@ -75,8 +76,8 @@ impl LeaderSession {
         }
     }
 
-    /// Creates a keyspace, with the chosen ID if there is one. It stays disabled until it has its own Regions, and is
-    /// removed if it does not get them in time. The creation goes on if the caller gives up.
+    /// Creates a keyspace, with the chosen ID if there is one. It stays disabled until it has its own
+    /// Regions, and is removed if it does not get them in time. The creation goes on if the caller gives up.
     pub async fn create_keyspace(
         self: &Arc<Self>,
         chosen_id: Option<u32>,

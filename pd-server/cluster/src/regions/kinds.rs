@@ -21,8 +21,8 @@ pub enum RegionKind {
     ExtraPeer,
     /// A replica lags behind.
     PendingPeer,
-    /// The Region's leader reports that a replica is down. As in tikv/pd, only the report counts. `ProblemKinds::DOWN`
-    /// also covers replicas on silent stores.
+    /// The Region's leader reports that a replica is down. As in tikv/pd, only the report counts.
+    /// `ProblemKinds::DOWN` also covers replicas on silent stores.
     DownPeer,
     LearnerPeer,
     /// A replica is on a store that is being removed.

@@ -1,6 +1,6 @@
-//! Looks up Regions in the planner's index. Until the first Region of the cluster sends a heartbeat, the bootstrapped
-//! record takes its place. If a store missed the response to its Bootstrap request, it asks for this Region to find out
-//! whether it is its own.
+//! Looks up Regions in the planner's index. Until the first Region of the cluster sends a heartbeat, the
+//! bootstrapped record takes its place. If a store missed the response to its Bootstrap request, it asks for
+//! this Region to find out whether it is its own.
 
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, Kv, KvError};
@@ -13,8 +13,8 @@ use crate::records;
 /// Looks up Regions without asking the owner.
 pub struct Routes {
     reported: RegionReader,
-    /// The bootstrapped Region, while it may be unchanged. The planner does not know it: without a heartbeat, the
-    /// Region must neither count as complete nor be repaired.
+    /// The bootstrapped Region, while it may be unchanged. The planner does not know it: without a heartbeat,
+    /// the Region must neither count as complete nor be repaired.
     first: Option<RegionView>,
 }
 
@@ -48,8 +48,8 @@ impl Routes {
         self.reported.get_by_id(id).or_else(|| self.unreported().filter(|first| first.meta.id == id).cloned())
     }
 
-    /// At most `limit` Regions in key order, from the one that contains `start_key` up to `end_key`. An empty `end_key`
-    /// means the end of the key space.
+    /// At most `limit` Regions in key order, from the one that contains `start_key` up to `end_key`. An empty
+    /// `end_key` means the end of the key space.
     pub fn scan(&self, start_key: &[u8], end_key: &[u8], limit: usize) -> Vec<RegionView> {
         let found = self.reported.scan(start_key, end_key, limit);
         let is_range = end_key.is_empty() || start_key < end_key;
@@ -75,8 +75,8 @@ impl Routes {
     }
 }
 
-/// The Region that Bootstrap stored, if its store has never sent a heartbeat. After a heartbeat the Region may have
-/// been split or moved, and its own heartbeats report that.
+/// The Region that Bootstrap stored, if its store has never sent a heartbeat. After a heartbeat the Region
+/// may have been split or moved, and its own heartbeats report that.
 pub(crate) fn first_region(
     kv: &Kv,
     keys: &Keys,

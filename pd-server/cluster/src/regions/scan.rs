@@ -20,7 +20,8 @@ pub struct RegionScan {
 }
 
 impl RegionScan {
-    /// Starts at the Region that holds `start` and stops at `end`. An empty `end` means the end of the key space.
+    /// Starts at the Region that holds `start` and stops at `end`. An empty `end` means the end of the key
+    /// space.
     pub fn new(start: &[u8], end: &[u8]) -> Self {
         let is_range = end.is_empty() || start < end;
         let cursor = || RegionCursor::new(Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
@@ -28,25 +29,27 @@ impl RegionScan {
     }
 
     /// Visits the next page. Returns false if there is none.
-    pub fn page(&mut self, reader: &RegionReader, mut look: impl FnMut(&RegionRef<'_>)) -> bool {
+    pub fn page(&mut self, reader: &RegionReader, mut visit: impl FnMut(&RegionRef<'_>)) -> bool {
         let Some(batch) = self.cursor.as_mut().and_then(|cursor| cursor.next_batch(reader)) else {
             return false;
         };
-        batch.regions().for_each(|region| look(&region));
+        batch.regions().for_each(|region| visit(&region));
         self.pages += 1;
         true
     }
 
-    /// Visits all remaining Regions, until `look` returns false. A long scan yields to other tasks, and waits for a permit from
-    /// `passes` after its first turn.
+    /// Visits all remaining Regions, until `visit` returns false. A long scan yields to other tasks, and
+    /// waits for a permit from `passes` after its first turn.
     pub async fn visit_remaining(
         &mut self,
         reader: &RegionReader,
         passes: &Budget,
-        mut look: impl FnMut(&RegionRef<'_>) -> bool,
+        mut visit: impl FnMut(&RegionRef<'_>) -> bool,
     ) {
-        let (mut goes_on, mut permit) = (true, None);
-        while goes_on && self.page(reader, |region| goes_on = goes_on && look(region)) {
+        let (mut should_continue, mut permit) = (true, None);
+        while should_continue
+            && self.page(reader, |region| should_continue = should_continue && visit(region))
+        {
             if self.pages.is_multiple_of(PAGES_PER_TURN) {
                 tokio::task::yield_now().await;
                 if permit.is_none() {
@@ -95,12 +98,12 @@ mod tests {
         let passes = &pd_limits::Limits::new().region_passes;
         let permits = passes.take(passes.max()).await;
         let seen = std::cell::Cell::new(0);
-        let look = |_: &RegionRef<'_>| {
+        let visit = |_: &RegionRef<'_>| {
             seen.set(seen.get() + 1);
             true
         };
         let mut long = RegionScan::new(&[], &[]);
-        let mut waiting = std::pin::pin!(long.visit_remaining(&reader, passes, look));
+        let mut waiting = std::pin::pin!(long.visit_remaining(&reader, passes, visit));
         for _ in 0..10 {
             assert!(futures::poll!(waiting.as_mut()).is_pending());
         }

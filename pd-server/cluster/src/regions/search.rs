@@ -20,7 +20,8 @@ pub struct RegionSearch {
     reader: RegionReader,
     /// The ranges to read next.
     ranges: VecDeque<KeyRange>,
-    /// Regions that start before this key are skipped, because they may have merged with one that was already visited.
+    /// Regions that start before this key are skipped, because they may have merged with one that was already
+    /// visited.
     read_until: Bytes,
     source: Option<RangeSource>,
 }
@@ -57,8 +58,9 @@ impl RegionSearch {
         !self.ranges.is_empty()
     }
 
-    /// Visits as many Regions as one turn allows. If `look` returns false, the turn ends with the current page.
-    pub fn turn(&mut self, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
+    /// Visits as many Regions as one turn allows. If `visit` returns false, the turn ends with the current
+    /// page.
+    pub fn turn(&mut self, mut visit: impl FnMut(&RegionRef<'_>) -> bool) {
         self.refill();
         let filter = self.source.as_ref().map(|source| &source.filter);
         let mut left = WORK_PER_TURN;
@@ -71,7 +73,7 @@ impl RegionSearch {
                 && let Some(batch) = cursor.next_batch(&self.reader)
             {
                 batch.visit_candidates(filter, |region| {
-                    left = if look(&region) { left.saturating_sub(1) } else { 0 };
+                    left = if visit(&region) { left.saturating_sub(1) } else { 0 };
                 });
                 left = left.saturating_sub(PAGE_WORK);
             }
@@ -83,16 +85,16 @@ impl RegionSearch {
         }
     }
 
-    /// Visits all remaining Regions, and yields to other tasks between its turns. If `look` returns false, it stops after the
-    /// current page and can be continued.
-    pub async fn visit(&mut self, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
-        let mut goes_on = true;
+    /// Visits all remaining Regions, and yields to other tasks between its turns. If `visit` returns false,
+    /// it stops after the current page and can be continued.
+    pub async fn visit(&mut self, mut visit: impl FnMut(&RegionRef<'_>) -> bool) {
+        let mut should_continue = true;
         loop {
             self.turn(|region| {
-                goes_on &= look(region);
-                goes_on
+                should_continue &= visit(region);
+                should_continue
             });
-            if !goes_on || self.is_over() {
+            if !should_continue || self.is_over() {
                 return;
             }
             tokio::task::yield_now().await;
@@ -117,7 +119,8 @@ impl Cluster {
         RegionSearch { source, ..RegionSearch::within(self.regions().reported(), []) }
     }
 
-    /// The number of reported Regions that have keys from `start` up to `end`. An empty `end` means the end of the key space.
+    /// The number of reported Regions that have keys from `start` up to `end`. An empty `end` means the end
+    /// of the key space.
     pub async fn count_regions(&self, start: &[u8], end: &[u8]) -> u64 {
         let reader = self.regions().reported();
         if start.is_empty() && end.is_empty() {
@@ -141,7 +144,8 @@ impl Cluster {
     /// The first `limit` key ranges without a reported Region.
     pub async fn holes(&self, limit: usize) -> Vec<KeyRange> {
         let (mut search, mut holes) = (self.search(RangeFilter::HOLES), Vec::<KeyRange>::new());
-        // The last hole is complete only once the next one is known, because it may continue on the next page.
+        // The last hole is complete only once the next one is known, because it may continue on the next
+        // page.
         while holes.len() <= limit && search.has_candidates().await {
             for hole in search.ranges.drain(..).flat_map(|range| search.reader.holes_within(&range)) {
                 match holes.last_mut().filter(|last| last.end_key == hole.start_key) {

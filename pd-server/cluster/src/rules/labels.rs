@@ -24,7 +24,8 @@ use crate::rules::placement::{ATTEMPTS_MAX, RuleChangeError};
 use crate::rules::standby::{RuleRecords, RuleStandby};
 use crate::rules::writer::RuleWriter;
 
-/// Interval in which the leader looks for labels whose time is over, and records the stores that the planner has chosen.
+/// Interval in which the leader looks for labels whose time is over, and records the stores that the planner
+/// has chosen.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// The label rules of one leader term.
@@ -38,10 +39,11 @@ pub(crate) struct RegionLabelOwner {
     requests: mpsc::Sender<Request>,
     /// The rules that the planner follows.
     present: ArcSwap<PresentLabels>,
-    /// False from the start of a write until the planner has the rules, and also afterwards if the write fails. It is locked
-    /// from the check of a change until the planner follows it.
+    /// False from the start of a write until the planner has the rules, and also afterwards if the write
+    /// fails. It is locked from the check of a change until the planner follows it.
     is_followed: Mutex<bool>,
-    /// The stores that the planner has chosen for affinity groups and that are not recorded yet, by the ID of the group.
+    /// The stores that the planner has chosen for affinity groups and that are not recorded yet, by the ID of
+    /// the group.
     choices: parking_lot::Mutex<BTreeMap<String, StoreChoice>>,
 }
 
@@ -66,7 +68,8 @@ impl RegionLabelOwner {
         let present =
             standby.compiled_labels.load().updated(stored.set(), stored.keyspaces(), key_mode, now_ms(&wall));
         let present = present.unwrap_or_else(|error| {
-            // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
+            // Only a client that writes the records itself can cause this. The member must be able to lead
+            // anyway.
             error!(%error, "the stored label rules are invalid, so no Region has labels");
             let mut none = PresentLabels::default();
             none.key_mode = key_mode;
@@ -112,7 +115,8 @@ impl RegionLabelOwner {
         }
     }
 
-    /// Ends labels when their time is over, and records choices of the planner. Runs as long as the leader term.
+    /// Ends labels when their time is over, and records choices of the planner. Runs as long as the leader
+    /// term.
     pub async fn maintain(self: Arc<Self>) {
         let mut look = tokio::time::interval(LOOK);
         loop {
@@ -134,7 +138,8 @@ impl RegionLabelOwner {
         }
     }
 
-    /// Lets the planner follow the stored rules with the labels that hold now. If this fails, `maintain` tries again.
+    /// Lets the planner follow the stored rules with the labels that hold now. If this fails, `maintain`
+    /// tries again.
     async fn follow(&self, mut is_followed: MutexGuard<'_, bool>) {
         let was_followed = std::mem::take(&mut *is_followed);
         let followed = async {
@@ -147,7 +152,8 @@ impl RegionLabelOwner {
         }
     }
 
-    /// Changes the rules. `edit` gets the time at which new TTLs start. It runs again if another change came first.
+    /// Changes the rules. `edit` gets the time at which new TTLs start. It runs again if another change came
+    /// first.
     async fn change(
         &self,
         author: &Author,
@@ -156,7 +162,8 @@ impl RegionLabelOwner {
         let mut is_followed = self.is_followed.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             let stored = self.read(*is_followed).await?;
-            // All of this is one computation, because each takes the other tasks of this thread to another one.
+            // All of this is one computation, because each takes the other tasks of this thread to another
+            // one.
             let prepared = compute_in_place(|| {
                 let Some(after) = self.edited(stored.set(), &edit)? else { return Ok(None) };
                 let (present, txn) = (self.compile(&after, &stored)?, stored.txn(&self.keys, &after)?);
@@ -201,7 +208,8 @@ impl RegionLabelOwner {
         Ok(Some(after))
     }
 
-    /// Unless the planner follows the rules, a large change may have been interrupted, which is finished first.
+    /// Unless the planner follows the rules, a large change may have been interrupted, which is finished
+    /// first.
     async fn read(&self, is_followed: bool) -> Result<StoredLabels, KvError> {
         if !is_followed {
             self.writer.finish().await?;
@@ -233,8 +241,8 @@ impl Cluster {
         self.labels.present()
     }
 
-    /// Gives the keys of a stored keyspace their label rule. One update covers all keyspaces that wait for it, so that
-    /// changes of label rules do not queue behind an update for each.
+    /// Gives the keys of a stored keyspace their label rule. One update covers all keyspaces that wait for
+    /// it, so that changes of label rules do not queue behind an update for each.
     pub(crate) async fn label_keyspace(&self, id: u32) {
         let is_followed = self.labels.is_followed.lock().await;
         if !*is_followed || !self.labels.present().keyspaces.contains(&id) {
@@ -247,15 +255,17 @@ impl Cluster {
         self.labels.follow(self.labels.is_followed.lock().await).await;
     }
 
-    /// Changes label rules and affinity groups, all or none. Returns once the change is durable and the planner follows it.
-    /// `edit` gets the time at which new TTLs start, in ms since 1970, and may run more than once.
+    /// Changes label rules and affinity groups, all or none. Returns once the change is durable and the
+    /// planner follows it. `edit` gets the time at which new TTLs start, in ms since 1970, and may run more
+    /// than once.
     pub async fn change_region_labels(
         &self,
         author: Author,
         edit: impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError> + Send + Sync + 'static,
     ) -> Result<(), RuleChangeError> {
         let labels = Arc::clone(&self.labels);
-        // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was stored.
+        // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was
+        // stored.
         run_to_completion(async move { labels.change(&author, edit).await }).await?
     }
 }
@@ -269,7 +279,8 @@ pub(super) fn key_mode(replicated_config: &ReplicatedConfig) -> KeyMode {
     KeyMode::of_key_type(&replicated_config.now().pd_server.key_type)
 }
 
-/// The numbers of rules that were set and deleted, the ID of the first one, and the number of changed affinity groups.
+/// The numbers of rules that were set and deleted, the ID of the first one, and the number of changed
+/// affinity groups.
 fn summary(before: &LabelSet, after: &LabelSet) -> (usize, usize, String, usize) {
     let set: Vec<_> = after.changed_since(before).map(|rule| &rule.id).collect();
     let deleted: Vec<_> = before.missing_in(after).collect();

@@ -1,4 +1,5 @@
-//! Placement rules, label rules and affinity groups. The group stores each change before the planner follows it.
+//! Placement rules, label rules and affinity groups. The group stores each change before the planner follows
+//! it.
 
 pub(crate) mod affinity_groups;
 pub(crate) mod labels;

@@ -1,4 +1,5 @@
-//! Changes placement rules. The planner checks a change before the group stores it, and applies it afterwards.
+//! Changes placement rules. The planner checks a change before the group stores it, and applies it
+//! afterwards.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ use crate::rules::writer::RuleWriter;
 /// Attempts to write when others change the same records.
 pub(crate) const ATTEMPTS_MAX: usize = 16;
 
-/// Why placement rules, label rules or affinity groups were not changed. Nothing has changed, unless the error of the
-/// write says that its result is unknown.
+/// Why placement rules, label rules or affinity groups were not changed. Nothing has changed, unless the
+/// error of the write says that its result is unknown.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RuleChangeError {
     #[error(transparent)]
@@ -59,9 +60,9 @@ pub(crate) struct PlacementRuleOwner {
     requests: mpsc::Sender<Request>,
     /// The rules that are stored and that the planner follows.
     current: ArcSwap<RuleSet>,
-    /// The value of `enable-placement-rules` with which the planner has got `current`. `None` from the start of a write
-    /// until the planner has the rules, and also afterwards if the write fails. It is locked from the check of a change until
-    /// the planner follows it.
+    /// The value of `enable-placement-rules` with which the planner has got `current`. `None` from the start
+    /// of a write until the planner has the rules, and also afterwards if the write fails. It is locked from
+    /// the check of a change until the planner follows it.
     followed: Mutex<Option<bool>>,
 }
 
@@ -91,7 +92,8 @@ impl PlacementRuleOwner {
             warn_of_other_default(set, &settings);
         }
         let compiled = compile_stored(&standby.compiled_rules.load(), set, &settings).unwrap_or_else(|error| {
-            // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
+            // Only a client that writes the records itself can cause this. The member must be able to lead
+            // anyway.
             let error = error_text(&error);
             error!(%error, "the stored placement rules contradict each other; the default rule applies to all keys");
             CompiledRules::default()
@@ -103,8 +105,8 @@ impl PlacementRuleOwner {
         (PlacementRuleOwner { standby, keys, writer, replicated_config, requests, current, followed }, rules)
     }
 
-    /// Lets the planner follow `enable-placement-rules`, and the default rule if a change of the configuration has edited
-    /// it.
+    /// Lets the planner follow `enable-placement-rules`, and the default rule if a change of the
+    /// configuration has edited it.
     pub async fn follow_configuration(&self) {
         if let Err(error) = self.follow(&mut *self.followed.lock().await).await {
             warn!(%error, "the changed placement rules have not reached the planner yet");
@@ -132,7 +134,8 @@ impl PlacementRuleOwner {
         Ok(())
     }
 
-    /// Changes the rules. `edit` runs again if another change came first. Returns the rules that newly lack stores.
+    /// Changes the rules. `edit` runs again if another change came first. Returns the rules that newly lack
+    /// stores.
     async fn change(
         &self,
         author: &Author,
@@ -145,7 +148,8 @@ impl PlacementRuleOwner {
             }
             let settings = self.replicated_config.now();
             let stored = self.standby.rules.read(&self.keys).await?;
-            // All of this is one computation, because each takes the other tasks of this thread to another one.
+            // All of this is one computation, because each takes the other tasks of this thread to another
+            // one.
             let prepared = compute_in_place(|| {
                 let Some(edited) = self.edited(stored.set(), &settings, &edit)? else { return Ok(None) };
                 let (txn, summary) =
@@ -160,8 +164,8 @@ impl PlacementRuleOwner {
             self.check(to_check).await?;
             let compiled = compiled?;
             if !stored.set().has_rules() {
-                // This stores the default rule for the first time, as it follows from the configuration. So the
-                // configuration must not have changed.
+                // This stores the default rule for the first time, as it follows from the configuration. So
+                // the configuration must not have changed.
                 txn = txn.when(Compare {
                     key: self.keys.config(),
                     relation: Relation::Less,
@@ -241,7 +245,8 @@ impl PlacementRuleOwner {
 }
 
 impl Cluster {
-    /// The placement rules. Until a user sets one, there is only the default rule, which follows from the configuration.
+    /// The placement rules. Until a user sets one, there is only the default rule, which follows from the
+    /// configuration.
     pub fn placement_rules(&self) -> Arc<RuleSet> {
         let rules = self.rules.current.load_full();
         if rules.has_rules() { rules } else { Arc::new(rules.with_default(&self.replicated_config.now())) }
@@ -267,20 +272,22 @@ impl Cluster {
         Ok(compute_in_place(|| self.rules.compile(&set, settings))?.rules().clone())
     }
 
-    /// Changes placement rules, all or none. Once the change is durable and the planner follows it, this returns the rules
-    /// that newly lack stores, the worst first. `edit` may run more than once.
+    /// Changes placement rules, all or none. Once the change is durable and the planner follows it, this
+    /// returns the rules that newly lack stores, the worst first. `edit` may run more than once.
     pub async fn change_placement_rules(
         &self,
         author: Author,
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync + 'static,
     ) -> Result<Vec<Refusal>, RuleChangeError> {
         let rules = Arc::clone(&self.rules);
-        // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was stored.
+        // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was
+        // stored.
         run_to_completion(async move { rules.change(&author, edit).await }).await?
     }
 }
 
-/// Edits a copy of the rules, and makes the checks that do not depend on the stores. Returns `None` if nothing has changed.
+/// Edits a copy of the rules, and makes the checks that do not depend on the stores. Returns `None` if
+/// nothing has changed.
 fn edit_set(
     stored: &RuleSet,
     settings: &Settings,
@@ -335,8 +342,8 @@ fn compile_stored(
     }
 }
 
-/// Earlier versions copied the default rule when they took over a cluster, and then followed only the configuration. So
-/// the rule can be older than the configuration.
+/// Earlier versions copied the default rule when they took over a cluster, and then followed only the
+/// configuration. So the rule can be older than the configuration.
 fn warn_of_other_default(set: &RuleSet, settings: &Settings) {
     let configured = RuleRecord::of_config(settings);
     let Some(rule) = set.rule(&configured.name()) else { return };
@@ -352,7 +359,8 @@ fn warn_of_other_default(set: &RuleSet, settings: &Settings) {
     }
 }
 
-/// The numbers of rules that were set and deleted, and the name of the first one. It is empty if only groups have changed.
+/// The numbers of rules that were set and deleted, and the name of the first one. It is empty if only groups
+/// have changed.
 fn summary(before: &RuleSet, after: &RuleSet) -> (usize, usize, String) {
     let (set, deleted) = (after.changed_since(before).count(), before.missing_in(after).count());
     let first_set = after.changed_since(before).next().map(|rule| rule.name().to_string());

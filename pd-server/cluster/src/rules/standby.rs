@@ -1,5 +1,5 @@
-//! Every member keeps the rules read and compiled. With 100,000 tables and keyspaces that takes seconds, which lookups
-//! would otherwise have to wait for after a failover.
+//! Every member keeps the rules read and compiled. With 100,000 tables and keyspaces that takes seconds,
+//! which lookups would otherwise have to wait for after a failover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,8 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(crate) struct RuleStandby {
     pub rules: Mirror<StoredRules>,
     pub labels: Mirror<StoredLabels>,
-    /// What this member has compiled last, from which the next version is quick to compute. While it leads, these are the
-    /// versions that it gives to the planner.
+    /// What this member has compiled last, from which the next version is quick to compute. While it leads,
+    /// these are the versions that it gives to the planner.
     pub compiled_rules: ArcSwap<CompiledRules>,
     pub compiled_labels: ArcSwap<PresentLabels>,
 }
@@ -67,7 +67,8 @@ impl RuleStandby {
         }
     }
 
-    /// Keeps the earlier version if the rules contradict each other, as they can in the middle of a large change.
+    /// Keeps the earlier version if the rules contradict each other, as they can in the middle of a large
+    /// change.
     fn compile(&self, pd: &Pd, RuleRecords { rules, labels }: &RuleRecords) {
         if let Ok(compiled) = self.compiled_rules.load().updated(rules.set()) {
             self.compiled_rules.store(Arc::new(compiled));

@@ -18,7 +18,8 @@ pub(crate) struct RuleWriter {
     prefix: Bytes,
 }
 
-/// Finishes the large changes that the previous leader has left. A new leader must do this before it reads any rules.
+/// Finishes the large changes that the previous leader has left. A new leader must do this before it reads
+/// any rules.
 pub(crate) async fn finish_changes(writer: &Writer, keys: &Keys) -> Result<(), KvError> {
     for prefix in [keys.staged_placement_rules(), keys.staged_region_labels()] {
         let parts = StagedWrites::new(writer.clone(), prefix).finish().await?;
@@ -39,11 +40,11 @@ impl RuleWriter {
         StagedWrites::new(self.writer.clone(), self.prefix.clone()).finish().await.map(drop)
     }
 
-    /// Writes a change. Returns false if the records are no longer those that the owner has read. Unless it returns true,
-    /// call [`Self::finish`] before the next change.
+    /// Writes a change. Returns false if the records are no longer those that the owner has read. Unless it
+    /// returns true, call [`Self::finish`] before the next change.
     ///
-    /// `shared` lists the keys that others than the owner write, too. A large change checks only the conditions on these keys,
-    /// and writes them when it commits.
+    /// `shared` lists the keys that others than the owner write, too. A large change checks only the
+    /// conditions on these keys, and writes them when it commits.
     pub async fn write(
         &self,
         txn: Txn,

@@ -1,6 +1,7 @@
 //! Writes changes of stores one at a time and in order, so that each is checked against durable data.
 //!
-//! The owner never waits for a write. A background task proposes the change, and its result comes back as a request.
+//! The owner never waits for a write. A background task proposes the change, and its result comes back as a
+//! request.
 
 use std::collections::VecDeque;
 
@@ -27,17 +28,19 @@ use crate::stores::weights::WeightChange;
 #[cfg(test)]
 mod tests;
 
-/// Most changes that wait. A cluster has at most some thousands of stores, and each registers once per start. When the
-/// queue is full, callers are asked to try again.
+/// Most changes that wait. A cluster has at most some thousands of stores, and each registers once per start.
+/// When the queue is full, callers are asked to try again.
 const WAITING_MAX: usize = 4_096;
 /// Key of the cluster version in the replicated configuration.
 const CLUSTER_VERSION: &str = "cluster-version";
 /// Path of the limits of single stores in the replicated configuration.
 const STORE_LIMITS: [&str; 2] = ["schedule", "store-limit"];
-/// The store limit of a new TiFlash store, in replicas per minute. As in tikv/pd, it is twice the default of TiKV.
+/// The store limit of a new TiFlash store, in replicas per minute. As in tikv/pd, it is twice the default of
+/// TiKV.
 const TIFLASH_STORE_LIMIT: f64 = 30.0;
 
-/// Asks the planner whether a store can be removed. Returns the rule for voters that would have too few stores, if any.
+/// Asks the planner whether a store can be removed. Returns the rule for voters that would have too few
+/// stores, if any.
 type TooFewWithout<'a> = &'a dyn Fn(u64) -> Option<Shortage>;
 
 pub struct Requester {
@@ -181,8 +184,8 @@ pub struct StoreChanges {
 }
 
 impl StoreChanges {
-    /// Adds a request to the queue. If the queue is full, a request of a person or a store is rejected. The leader's own
-    /// requests are dropped, because they come again.
+    /// Adds a request to the queue. If the queue is full, a request of a person or a store is rejected. The
+    /// leader's own requests are dropped, because they come again.
     pub fn push(&mut self, store_change: StoreChange) {
         let own = |known: &StoreChange| match (known, &store_change) {
             (StoreChange::SetTombstone(a), StoreChange::SetTombstone(b))
@@ -250,11 +253,12 @@ impl StoreChanges {
         None
     }
 
-    /// Handles the result of the current proposal, and returns a durable change. The caller publishes it and responds
-    /// the waiting requests. `false` means that the configuration changed meanwhile, and the change is proposed again.
+    /// Handles the result of the current proposal, and returns a durable change. The caller publishes it and
+    /// responds the waiting requests. `false` means that the configuration changed meanwhile, and the change
+    /// is proposed again.
     ///
-    /// If a tombstone could not be written, `records` notes the failure with the time `now_ns`, so that people learn why a
-    /// removal does not end. The write is repeated later.
+    /// If a tombstone could not be written, `records` notes the failure with the time `now_ns`, so that
+    /// people learn why a removal does not end. The write is repeated later.
     pub fn written(
         &mut self,
         result: Result<bool, KvError>,
@@ -307,8 +311,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts the removal of a store: its replicas move to other stores, then it becomes a tombstone. Returns once the
-    /// start is durable.
+    /// Starts the removal of a store: its replicas move to other stores, then it becomes a tombstone. Returns
+    /// once the start is durable.
     pub async fn remove_store(&self, id: u64, destroyed: bool, author: Author) -> Result<(), CallError> {
         self.submit_change(author, |by| StoreChange::Remove { id, destroyed, by }).await
     }
@@ -372,8 +376,8 @@ fn author(caller: Option<&Requester>) -> Author {
     caller.map_or_else(Author::leader, |caller| caller.author.clone())
 }
 
-/// Checks a request against the durable data. The result is a change, nothing, or a refusal. The second value is the
-/// caller that waits for the response.
+/// Checks a request against the durable data. The result is a change, nothing, or a refusal. The second value
+/// is the caller that waits for the response.
 fn decide(
     store_change: StoreChange,
     records: &StoreRecords,
@@ -404,7 +408,8 @@ fn decide(
     }
 }
 
-/// Reads the cluster version from the replicated configuration. It is 0.0.0 before the first store has registered.
+/// Reads the cluster version from the replicated configuration. It is 0.0.0 before the first store has
+/// registered.
 pub fn read_cluster_version(kv: &Kv, keys: &Keys) -> Result<Version, KvError> {
     let none = Version::new(0, 0, 0);
     let Some(found) = kv.get(&keys.config())? else { return Ok(none) };
@@ -418,8 +423,8 @@ pub fn read_cluster_version(kv: &Kv, keys: &Keys) -> Result<Version, KvError> {
     }
 }
 
-/// Adds changes of the configuration to `txn`: a higher cluster version, the removal of a removed store's limit, and the
-/// limit of a new TiFlash store. The configuration is written only if one of them changes it.
+/// Adds changes of the configuration to `txn`: a higher cluster version, the removal of a removed store's
+/// limit, and the limit of a new TiFlash store. The configuration is written only if one of them changes it.
 fn with_configuration(
     txn: Txn,
     raise: Option<&Version>,
@@ -455,7 +460,8 @@ fn raise_version(config: &mut Map<String, Value>, version: &Version) -> bool {
     rises
 }
 
-/// Gives a TiFlash store its own limit. Returns `None` without a change if the user has set another default for all stores.
+/// Gives a TiFlash store its own limit. Returns `None` without a change if the user has set another default
+/// for all stores.
 fn add_tiflash_limit(config: &mut Map<String, Value>, store: u64) -> Option<()> {
     let [section, limits] = STORE_LIMITS;
     let section = config.entry(section).or_insert_with(|| json!({})).as_object_mut()?;

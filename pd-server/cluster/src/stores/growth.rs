@@ -1,4 +1,5 @@
-//! Estimates when disks will be full, from their growth in the last hour without the replicas that PD has moved.
+//! Estimates when disks will be full, from their growth in the last hour without the replicas that PD has
+//! moved.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,8 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const SAMPLES: std::ops::RangeInclusive<usize> = 6..=61;
 /// A disk that lasts longer than a year counts as not filling up.
 const FULL_S_MAX: f64 = 365.0 * 86_400.0;
-/// How much more than expected moved replicas can take on disk, because Regions compress differently and their sizes are
-/// estimates.
+/// How much more than expected moved replicas can take on disk, because Regions compress differently and
+/// their sizes are estimates.
 const MOVED_TOLERANCE: f64 = 0.25;
 /// The same for the sum of the sizes of a store's Regions, which only changes by rounding.
 const ROUNDING_TOLERANCE: f64 = 0.05;
@@ -57,7 +58,8 @@ impl Growth {
         Ok(Self { samples: BTreeMap::new(), rates: rates.unwrap_or_default() })
     }
 
-    /// Seconds until the store's disk is full, and the number of minutes for which there has been such an estimate.
+    /// Seconds until the store's disk is full, and the number of minutes for which there has been such an
+    /// estimate.
     pub fn full_in_s(&self, store: &StoreRecord) -> Option<(u64, u64)> {
         let rate = self.rates.get(&store.meta.id)?;
         let seconds = store.stats.as_ref()?.available as f64 / rate.bytes_per_s;
@@ -99,8 +101,8 @@ fn grown(from: &Sample, to: &Sample) -> f64 {
     let typical = if from.regions > added { from } else { to };
     let density = typical.files / typical.regions.max(1.0);
     let beyond = |rest: f64, tolerance: f64, moved: f64| if rest > tolerance * moved { rest } else { 0.0 };
-    // The space of removed replicas is only freed later, so the files can show too little growth but not too much. The sizes of
-    // Regions miss whatever else the store writes.
+    // The space of removed replicas is only freed later, so the files can show too little growth but not too
+    // much. The sizes of Regions miss whatever else the store writes.
     let of_files = beyond(files - added * density, MOVED_TOLERANCE, added * density);
     let of_regions =
         beyond(to.regions - from.regions - added + removed, ROUNDING_TOLERANCE, added + removed) * density;
@@ -154,7 +156,8 @@ impl crate::Cluster {
         self.growth.lock().full_in_s(store).map(|(seconds, _)| seconds)
     }
 
-    /// Like [`Self::full_in_s`], but only once the estimates have found growth for more than `minutes` in a row.
+    /// Like [`Self::full_in_s`], but only once the estimates have found growth for more than `minutes` in a
+    /// row.
     pub fn full_in_s_after(&self, store: &StoreRecord, minutes: u64) -> Option<u64> {
         let (seconds, grown_minutes) = self.growth.lock().full_in_s(store)?;
         (grown_minutes > minutes).then_some(seconds)
@@ -167,8 +170,9 @@ mod tests {
 
     const MIB: f64 = 1_048_576.0;
 
-    /// The estimate in MiB per minute for a store with 100 GiB of Regions that compress to a third. `written` and `moved` are MiB
-    /// of Regions per minute. Moved Regions take `bulk` times the usual space, and removed ones are not freed.
+    /// The estimate in MiB per minute for a store with 100 GiB of Regions that compress to a third. `written`
+    /// and `moved` are MiB of Regions per minute. Moved Regions take `bulk` times the usual space, and
+    /// removed ones are not freed.
     fn estimate(written: f64, moved: f64, bulk: f64) -> Option<f64> {
         let mut growth = Growth::default();
         for minute in 0..10 {

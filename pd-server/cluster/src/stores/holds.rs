@@ -53,8 +53,8 @@ pub enum Holder {
 struct Entry {
     #[serde(flatten)]
     hold: Hold,
-    /// Stores that stayed in this hold when another hold of the same holder ended. They leave only when this one ends too, so
-    /// that a repeated request does not take them out.
+    /// Stores that stayed in this hold when another hold of the same holder ended. They leave only when this
+    /// one ends too, so that a repeated request does not take them out.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     kept: BTreeSet<u64>,
 }
@@ -112,8 +112,8 @@ pub(crate) fn apply(planner: &mut Planner, now: Time, holds: &[Hold], now_ms: u6
     planner.handle_holds(now, &ends);
 }
 
-/// The holds that remain once `holder` has released `stores`. If the holder has a hold of exactly these stores, only that
-/// one ends, so that a host can be released within a zone that stays on hold.
+/// The holds that remain once `holder` has released `stores`. If the holder has a hold of exactly these
+/// stores, only that one ends, so that a host can be released within a zone that stays on hold.
 fn release(mut entries: Vec<Entry>, stores: &[u64], holder: &Holder) -> Result<Vec<Entry>, HoldError> {
     let is_touched = |hold: &Hold| hold.stores.iter().any(|store| stores.contains(store));
     let holders = |is_meant: &dyn Fn(&Hold) -> bool| {
@@ -154,15 +154,17 @@ fn release(mut entries: Vec<Entry>, stores: &[u64], holder: &Holder) -> Result<V
     }
 }
 
-/// Whether the holder of `new` has all its stores on hold already. Somebody else's hold does not count, because its stores
-/// may still be running. Nor does one that has ended by the group's clock, which a leader with a slow clock still lists.
+/// Whether the holder of `new` has all its stores on hold already. Somebody else's hold does not count,
+/// because its stores may still be running. Nor does one that has ended by the group's clock, which a leader
+/// with a slow clock still lists.
 fn is_renewal(holds: &[Hold], new: &Hold) -> bool {
     let own = || holds.iter().filter(|known| known.by == new.by && known.until_ms > new.since_ms);
     new.stores.iter().all(|store| own().any(|known| known.stores.contains(store)))
 }
 
 impl Cluster {
-    /// Adds a hold if its stores may stop, or if it is a renewal. It replaces the same person's hold of the same stores.
+    /// Adds a hold if its stores may stop, or if it is a renewal. It replaces the same person's hold of the
+    /// same stores.
     pub async fn hold(self: Arc<Self>, session: Arc<LeaderSession>, hold: Hold) -> Result<(), HoldError> {
         run_to_completion(async move {
             let _one = self.holds.changing.lock().await;
@@ -177,11 +179,13 @@ impl Cluster {
             }
             holds.push(hold.into());
             if is_renewal {
-                // These stores may have stopped already, and must not lose their hold because of trouble elsewhere.
+                // These stores may have stopped already, and must not lose their hold because of trouble
+                // elsewhere.
                 return self.save_holds(&session, Some(holds)).await;
             }
             safe(self.check_stop(&selector, &stores, None).await?)?;
-            // Operators went on during that check. From here on they respect the hold, so the second check stays true.
+            // Operators went on during that check. From here on they respect the hold, so the second check
+            // stays true.
             let (planned, clock) = (holds_of(&holds), Arc::clone(&self.wall));
             let reserve = self.plan(move |planner, now| {
                 apply(planner, now, &planned, clock.record_ms());

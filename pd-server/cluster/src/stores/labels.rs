@@ -1,7 +1,8 @@
 //! Labels of a store: how changes are checked, and how many labels are allowed.
 //!
-//! The same limits apply to stores that register and to people. All data of a store is one record, which is written as
-//! a whole with each change. A record that is too large could not be written any longer, not even as a tombstone.
+//! The same limits apply to stores that register and to people. All data of a store is one record, which is
+//! written as a whole with each change. A record that is too large could not be written any longer, not even
+//! as a tombstone.
 
 use pd_records::config::label;
 use proto::metapb::StoreLabel;
@@ -20,7 +21,8 @@ const KIND_LABELS: [&str; 3] = ["engine", "engine_role", "exclusive"];
 pub enum LabelChange {
     /// Add these labels. A label replaces one with the same key, and an empty value deletes it.
     Merge(Vec<StoreLabel>),
-    /// Replace all labels. `engine` stays unless it is among the new ones, because a TiFlash store would count as TiKV without it.
+    /// Replace all labels. `engine` stays unless it is among the new ones, because a TiFlash store would
+    /// count as TiKV without it.
     Replace(Vec<StoreLabel>),
     Delete(String),
 }
@@ -48,8 +50,8 @@ pub(crate) fn changed(
     }
 }
 
-/// Adds labels to those of store `id`. A new value replaces the old one of the same key, without regard to case. An
-/// empty value deletes the label. A store that already has too many labels cannot get more.
+/// Adds labels to those of store `id`. A new value replaces the old one of the same key, without regard to
+/// case. An empty value deletes the label. A store that already has too many labels cannot get more.
 pub(crate) fn merged(
     id: u64,
     labels: &[StoreLabel],
@@ -71,7 +73,8 @@ pub(crate) fn merged(
     Ok(merged)
 }
 
-/// Checks the form of each label. The number is checked first, because the labels are then compared one by one.
+/// Checks the form of each label. The number is checked first, because the labels are then compared one by
+/// one.
 pub(crate) fn check_given(id: u64, given: &[StoreLabel]) -> Result<(), StoreRefusal> {
     if given.len() > LABELS_MAX {
         return Err(StoreRefusal::TooManyLabels { id, count: given.len(), bytes: size(given) });

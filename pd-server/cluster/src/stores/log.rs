@@ -1,5 +1,5 @@
-//! Logs changes of stores. Each changed field has one line, with its value before and after, and the author of the
-//! change.
+//! Logs changes of stores. Each changed field has one line, with its value before and after, and the author
+//! of the change.
 
 use pd_records::author::Author;
 use proto::metapb::{Store, StoreLabel};
@@ -11,8 +11,8 @@ use crate::stores::text;
 /// Name of a field in a store's record, and the function that prints it.
 type Field = (&'static str, fn(&Store) -> String);
 
-/// Fields that change by decision. `state` is missing because it follows from `node_state`. `last_heartbeat` is missing
-/// because it is not a decision.
+/// Fields that change by decision. `state` is missing because it follows from `node_state`. `last_heartbeat`
+/// is missing because it is not a decision.
 const FIELDS: [Field; 10] = [
     ("address", |store| store.address.clone()),
     ("peer_address", |store| store.peer_address.clone()),
@@ -26,8 +26,8 @@ const FIELDS: [Field; 10] = [
     ("physically_destroyed", |store| store.physically_destroyed.to_string()),
 ];
 
-/// Logs a written record. A store without a record before is new. A store without a record after the change was
-/// deleted.
+/// Logs a written record. A store without a record before is new. A store without a record after the change
+/// was deleted.
 pub fn record(before: Option<&Store>, after: Option<&Store>, by: &Author) {
     let Some(id) = before.or(after).map(|store| store.id) else { return };
     for (field, before, after) in changed_store_fields(before, after) {

@@ -19,8 +19,8 @@ pub struct MinResolved {
 pub struct MinResolvedView {
     /// The durable minimum of all stores, or 0 if there is none yet.
     pub cluster: u64,
-    /// The highest timestamp that each store has reported to this leader, or 0 before its first report. Only the
-    /// requested stores that count for the minimum are listed.
+    /// The highest timestamp that each store has reported to this leader, or 0 before its first report. Only
+    /// the requested stores that count for the minimum are listed.
     pub by_store: BTreeMap<u64, u64>,
 }
 
@@ -43,8 +43,8 @@ impl MinResolved {
         *known = ts.max(*known);
     }
 
-    /// The minimum of the stores that count, if it is higher than the durable one. Such a store holds it back until its
-    /// first report.
+    /// The minimum of the stores that count, if it is higher than the durable one. Such a store holds it back
+    /// until its first report.
     pub fn grown(&self, stores: &StoreTable, leads: impl Fn(u64) -> bool) -> Option<u64> {
         self.counted(stores.values(), leads).map(|(_, ts)| ts).min().filter(|least| *least > self.durable)
     }
@@ -54,8 +54,9 @@ impl MinResolved {
         MinResolvedView { cluster: self.durable, by_store: self.counted(asked, leads).collect() }
     }
 
-    /// The stores that count, with their timestamps. Only the leader of a Region resolves timestamps, so a store that leads
-    /// none is left out. Otherwise a dead or empty store would stop the minimum. TiFlash never reports one.
+    /// The stores that count, with their timestamps. Only the leader of a Region resolves timestamps, so a
+    /// store that leads none is left out. Otherwise a dead or empty store would stop the minimum. TiFlash
+    /// never reports one.
     fn counted<'a>(
         &self,
         stores: impl Iterator<Item = &'a Arc<StoreRecord>>,

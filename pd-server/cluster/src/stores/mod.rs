@@ -1,5 +1,6 @@
-//! All stores with the data that they reported, and the rules for changes of their state. This file does no I/O: a
-//! decision returns the record to write, and [`StoreRecords::install`] takes the record once it is durable.
+//! All stores with the data that they reported, and the rules for changes of their state. This file does no
+//! I/O: a decision returns the record to write, and [`StoreRecords::install`] takes the record once it is
+//! durable.
 
 pub(crate) mod changes;
 pub(crate) mod growth;
@@ -33,19 +34,19 @@ use semver::Version;
 use self::labels::LabelChange;
 use self::refusal::StoreRefusal;
 
-/// How often the time of the last heartbeat is written while a store sends heartbeats. Each write is a disk sync on
-/// every member. The time is written once more when the store becomes silent.
+/// How often the time of the last heartbeat is written while a store sends heartbeats. Each write is a disk
+/// sync on every member. The time is written once more when the store becomes silent.
 pub const HEARTBEAT_PERSIST_INTERVAL: Duration = Duration::from_millis(scheduler::RECORD_MS_MAX);
-/// Least time between the stored heartbeat and the next one that is stored. A stream that breaks again and again must
-/// not cause as many writes.
+/// Least time between the stored heartbeat and the next one that is stored. A stream that breaks again and
+/// again must not cause as many writes.
 const RECORD_MIN: Duration = Duration::from_secs(5);
-/// Most bytes in the stored record of one store. It holds labels (`store_labels`), and addresses and versions of some
-/// hundred bytes. The whole record is written with each change, and must fit into one transaction with the
-/// configuration.
+/// Most bytes in the stored record of one store. It holds labels (`store_labels`), and addresses and versions
+/// of some hundred bytes. The whole record is written with each change, and must fit into one transaction
+/// with the configuration.
 pub const RECORD_BYTES_MAX: usize = 64 << 10;
 
-/// A store heartbeat, as it was received. PD keeps the last one of each store as a whole, because `GetStore` returns all
-/// its fields. A type of our own would repeat them.
+/// A store heartbeat, as it was received. PD keeps the last one of each store as a whole, because `GetStore`
+/// returns all its fields. A type of our own would repeat them.
 pub type StoreHeartbeat = pdpb::StoreStats;
 
 /// Queries by kind, in the heartbeats of stores and Regions.
@@ -83,8 +84,9 @@ impl StoreRecord {
 
     /// The record for gRPC clients, from a member that has led for `leading_for`.
     ///
-    /// The stored time of a live store's last heartbeat can be minutes old, and BR would skip the store as dead. So a new
-    /// leader omits such a time until the store has had the chance to send a heartbeat. BR accepts a store without one.
+    /// The stored time of a live store's last heartbeat can be minutes old, and BR would skip the store as
+    /// dead. So a new leader omits such a time until the store has had the chance to send a heartbeat. BR
+    /// accepts a store without one.
     pub(crate) fn meta_for_clients(&self, leading_for: Duration, now_ns: i64) -> metapb::Store {
         let silence_max = Duration::from_millis(scheduler::DISCONNECTED_MS);
         let age = Duration::from_nanos(now_ns.abs_diff(self.meta.last_heartbeat));
@@ -134,8 +136,8 @@ impl StoreRecords {
         }
     }
 
-    /// Checks the registration of a store, and returns the record to write. With `strict`, the store must have exactly
-    /// these location labels.
+    /// Checks the registration of a store, and returns the record to write. With `strict`, the store must
+    /// have exactly these location labels.
     pub fn put(
         &self,
         asked: &metapb::Store,
@@ -188,7 +190,8 @@ impl StoreRecords {
         Ok(merged)
     }
 
-    /// Starts the removal of a store. Returns the record to write, or `None` if the removal has already started.
+    /// Starts the removal of a store. Returns the record to write, or `None` if the removal has already
+    /// started.
     ///
     /// `too_few` is the placement rule for voters that would have too few stores, if there is one.
     pub fn remove(
@@ -216,8 +219,8 @@ impl StoreRecords {
         Ok(Some(leaving))
     }
 
-    /// Removes a store whose data is lost permanently, although Regions still name it. Returns the record to write, or `None`
-    /// if the store is removed already.
+    /// Removes a store whose data is lost permanently, although Regions still name it. Returns the record to
+    /// write, or `None` if the store is removed already.
     pub fn give_up(&self, id: u64) -> Result<Option<metapb::Store>, StoreRefusal> {
         let mut meta = self.get(id)?.meta.clone();
         if meta.node_state() == NodeState::Removed {
@@ -306,8 +309,8 @@ impl StoreRecords {
         Some(meta)
     }
 
-    /// The cluster version after the change `changed`: the lowest version of all stores that are not removed, but never
-    /// lower than now. Records with an unreadable version do not count.
+    /// The cluster version after the change `changed`: the lowest version of all stores that are not removed,
+    /// but never lower than now. Records with an unreadable version do not count.
     pub fn version_with(&self, changed: &metapb::Store) -> Version {
         let others = self.table.values().map(|record| &record.meta).filter(|meta| meta.id != changed.id);
         others
@@ -324,8 +327,8 @@ impl StoreRecords {
         let mut record = StoreRecord::new(meta);
         if let Some(known) = self.table.get(&record.meta.id) {
             record.stats.clone_from(&known.stats);
-            // The write was another one, such as a label or the time of a heartbeat. The tombstone still has to be
-            // written.
+            // The write was another one, such as a label or the time of a heartbeat. The tombstone still has
+            // to be written.
             if record.meta.node_state() == NodeState::Removing {
                 record.without_tombstone.clone_from(&known.without_tombstone);
             }
@@ -355,24 +358,26 @@ impl StoreRecords {
         self.unrecorded(id).is_some_and(|since| since >= HEARTBEAT_PERSIST_INTERVAL)
     }
 
-    /// Returns the record with the time of the last heartbeat, if that time is not stored yet. Each record is a
-    /// separate proposal: if the streams of 1,000 stores break together, 1,000 proposals follow one another.
+    /// Returns the record with the time of the last heartbeat, if that time is not stored yet. Each record is
+    /// a separate proposal: if the streams of 1,000 stores break together, 1,000 proposals follow one
+    /// another.
     pub fn heartbeat_to_keep(&self, id: u64) -> Option<metapb::Store> {
         self.unrecorded(id).filter(|since| *since >= RECORD_MIN)?;
         Some(self.table.get(&id)?.meta.clone())
     }
 
-    /// Returns silent stores whose last heartbeat is not stored yet. The planner knows which stores are silent. A leader with a wrong clock may have stored
-    /// a heartbeat time in the future. Such a time is replaced by the current time, because each later leader would
-    /// think that the store had just sent a heartbeat.
+    /// Returns silent stores whose last heartbeat is not stored yet. The planner knows which stores are
+    /// silent. A leader with a wrong clock may have stored a heartbeat time in the future. Such a time is
+    /// replaced by the current time, because each later leader would think that the store had just sent a
+    /// heartbeat.
     pub fn newly_silent(&mut self, now_ns: i64, is_silent: impl Fn(u64) -> bool) -> Vec<u64> {
         self.forget_the_future(now_ns);
         let to_keep = self.table.keys().copied().filter(|id| self.heartbeat_to_keep(*id).is_some());
         to_keep.filter(|id| is_silent(*id)).collect()
     }
 
-    /// Difference between the last heartbeat and the stored one. It has no sign, because a leader with a wrong clock
-    /// may have stored a time in the future.
+    /// Difference between the last heartbeat and the stored one. It has no sign, because a leader with a
+    /// wrong clock may have stored a time in the future.
     fn unrecorded(&self, id: u64) -> Option<Duration> {
         let record = self.table.get(&id)?;
         Some(Duration::from_nanos(record.meta.last_heartbeat.abs_diff(record.persisted_heartbeat_ns)))
@@ -417,8 +422,8 @@ impl StoreRecords {
     }
 }
 
-/// Returns which address of `asked` is also one of the two addresses of `holder`. TiFlash announces two different
-/// addresses. TiKV omits the second one or repeats the first.
+/// Returns which address of `asked` is also one of the two addresses of `holder`. TiFlash announces two
+/// different addresses. TiKV omits the second one or repeats the first.
 fn taken(asked: &metapb::Store, holder: &metapb::Store) -> Option<&'static str> {
     let is_taken = |own: &str| {
         address::is_same(own, &holder.address)

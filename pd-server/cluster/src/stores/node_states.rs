@@ -15,8 +15,8 @@ pub struct Fill<F> {
     pub regions: usize,
     /// True if each key belongs to a known Region.
     pub is_complete: bool,
-    /// True if the replicas of each store are known, or the wait for them has ended. Before that, sizes are not
-    /// reliable.
+    /// True if the replicas of each store are known, or the wait for them has ended. Before that, sizes are
+    /// not reliable.
     pub is_prepared: bool,
     /// A store goes into service after this many seconds in any case.
     pub preparing_max_s: i64,
@@ -44,7 +44,8 @@ impl<F: Fn(u64) -> u64> Fill<F> {
     }
 }
 
-/// Bytes that a store must hold to go into service. `sizes` has the bytes of each store that is preparing or serving.
+/// Bytes that a store must hold to go into service. `sizes` has the bytes of each store that is preparing or
+/// serving.
 pub fn prepared_bytes(sizes: impl Iterator<Item = u64>) -> u64 {
     let (count, total) =
         sizes.fold((0_u128, 0), |(count, total), size| (count + 1, total + u128::from(size)));

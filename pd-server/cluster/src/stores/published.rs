@@ -36,7 +36,8 @@ impl Stores {
         Self { table, cluster_version, encoded: Default::default() }
     }
 
-    /// The stores as [`StoreRecord::meta_for_clients`] shows them, encoded as the list of `GetAllStoresResponse`.
+    /// The stores as [`StoreRecord::meta_for_clients`] shows them, encoded as the list of
+    /// `GetAllStoresResponse`.
     pub(crate) fn encoded(&self, excludes_tombstones: bool, leading_for: Duration, now_ns: i64) -> Bytes {
         let is_shown = |record: &&Arc<StoreRecord>| {
             !excludes_tombstones || record.meta.node_state() != metapb::NodeState::Removed

@@ -1,9 +1,9 @@
-//! Checks whether stores can be reached at the addresses that they announce. If other stores cannot reach a store, its
-//! new replicas never arrive, and its heartbeats do not show this. So the leader opens a connection to each address
-//! once it is announced.
+//! Checks whether stores can be reached at the addresses that they announce. If other stores cannot reach a
+//! store, its new replicas never arrive, and its heartbeats do not show this. So the leader opens a
+//! connection to each address once it is announced.
 //!
-//! A failure counts only while the leader reaches another store, and no replica on the store is up to date. In some
-//! networks PD cannot reach the stores, but they reach each other.
+//! A failure counts only while the leader reaches another store, and no replica on the store is up to date.
+//! In some networks PD cannot reach the stores, but they reach each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,8 +29,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// Most connections that are opened at the same time.
 const AT_ONCE: usize = 64;
-/// A store that has just registered may not listen yet. During this time it gets no replicas, and the failure is not
-/// reported.
+/// A store that has just registered may not listen yet. During this time it gets no replicas, and the failure
+/// is not reported.
 const REPORTED_AFTER_MS: u64 = 20_000;
 
 /// A store that does not accept connections at an address.
@@ -86,8 +86,8 @@ impl Reachability {
         failed.filter(|it| now_ms.saturating_sub(it.since_ms) >= REPORTED_AFTER_MS).collect()
     }
 
-    /// Those of `stores` that accept no connection now, unless this leader has never reached any store. Unlike
-    /// [`Reachability::reported`], this does not wait for their replicas to fall behind.
+    /// Those of `stores` that accept no connection now, unless this leader has never reached any store.
+    /// Unlike [`Reachability::reported`], this does not wait for their replicas to fall behind.
     pub(crate) async fn probe(&self, stores: Vec<StoreId>) -> Vec<StoreId> {
         let reached: BTreeMap<u64, Announcement> = {
             let known = self.0.lock();
@@ -112,7 +112,8 @@ impl Reachability {
         note(&mut self.0.lock(), store);
     }
 
-    /// Tries to connect to stores, and reports to the planner which ones can be reached. Runs as long as it is polled.
+    /// Tries to connect to stores, and reports to the planner which ones can be reached. Runs as long as it
+    /// is polled.
     pub(crate) async fn follow(self, stores: Arc<ArcSwap<Stores>>, requests: mpsc::Sender<Request>) {
         let mut before = BTreeSet::new();
         loop {
@@ -124,8 +125,8 @@ impl Reachability {
             while let Some((id, fault, announced)) = tries.next().await {
                 self.learn(id, &announced, fault);
             }
-            // Whether a failure counts depends on the other stores. So failures of the previous round may no longer
-            // count.
+            // Whether a failure counts depends on the other stores. So failures of the previous round may no
+            // longer count.
             let changed: BTreeSet<u64> = tried.union(&before).copied().collect();
             if !changed.is_empty() && requests.send(self.report(changed)).await.is_err() {
                 return;
@@ -135,8 +136,8 @@ impl Reachability {
         }
     }
 
-    /// Reports these stores to the planner. The state is read when the planner handles the request, because requests
-    /// can overtake each other.
+    /// Reports these stores to the planner. The state is read when the planner handles the request, because
+    /// requests can overtake each other.
     pub(crate) fn report(&self, stores: BTreeSet<u64>) -> Request {
         let reach = self.clone();
         Request::Plan(Box::new(move |planner, now| {
@@ -206,8 +207,8 @@ fn is_unreached(known: &BTreeMap<u64, StoreReachability>, id: u64) -> bool {
         && known.values().any(|other| other.is_reached)
 }
 
-/// Finds a loopback address of this store while other stores are on other machines. A connection test would miss the
-/// problem, because this leader may reach something at that address.
+/// Finds a loopback address of this store while other stores are on other machines. A connection test would
+/// miss the problem, because this leader may reach something at that address.
 fn only_local(known: &BTreeMap<u64, StoreReachability>, id: u64) -> Option<(String, String)> {
     let is_local = |address: &&String| address::is_local(address);
     let local = known.get(&id)?.announced.addresses.iter().find(is_local)?;

@@ -11,8 +11,8 @@ use crate::Stores;
 const NAMED_MAX: usize = 4;
 
 impl Stores {
-    /// The stores that are named by ID, and those that have one of the given values for each given label, in the order of their
-    /// IDs. The error is a sentence for people.
+    /// The stores that are named by ID, and those that have one of the given values for each given label, in
+    /// the order of their IDs. The error is a sentence for people.
     pub fn select(&self, selector: &str) -> Result<Vec<u64>, String> {
         select(selector, self.table.values().map(|record| &record.meta).filter(|meta| self.has(meta.id)))
     }

@@ -12,7 +12,8 @@ use crate::{CallError, Cluster};
 const REASONS_MAX: usize = 3;
 
 impl Cluster {
-    /// Checks the `stores` that `selector` names. With `batch_max`, the result also proposes up to that many of them.
+    /// Checks the `stores` that `selector` names. With `batch_max`, the result also proposes up to that many
+    /// of them.
     pub async fn check_stop(
         &self,
         selector: &str,
@@ -44,7 +45,8 @@ impl Cluster {
         let mut batch = Vec::new();
         verdict.batch.retain(|store| {
             batch.push(store.0);
-            // A single store that PD always needs is still proposed, or a rolling restart would never get to it.
+            // A single store that PD always needs is still proposed, or a rolling restart would never get to
+            // it.
             let lost = hosts.check(&batch, &held).filter(|lost| batch.len() > 1 || !lost.is_permanent);
             batch.pop_if(|_| lost.is_some()).is_none()
         });
@@ -56,8 +58,8 @@ impl Cluster {
     }
 }
 
-/// A label names a place, whose hosts are expected to stop. IDs may mean only the stores' processes, which have to be able
-/// to restart even beside the only member.
+/// A label names a place, whose hosts are expected to stop. IDs may mean only the stores' processes, which
+/// have to be able to restart even beside the only member.
 fn without_pd_quorum(check: StopCheck, lost: &LostQuorum, is_place: bool) -> StopCheck {
     let (named, reasons) = (store_names(&check.stores), vec![lost.reason.clone()]);
     if lost.is_permanent && !is_place {

@@ -1,4 +1,5 @@
-//! Weights of stores: the share of each store compared with others. They are stored as decimal text, as in tikv/pd.
+//! Weights of stores: the share of each store compared with others. They are stored as decimal text, as in
+//! tikv/pd.
 
 use bytes::Bytes;
 use pd_kv::keys::Keys;

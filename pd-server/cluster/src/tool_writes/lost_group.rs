@@ -1,8 +1,9 @@
-//! `pd-recover -cluster-id ID -alloc-id ID` of tikv/pd, for clusters that have lost all their PD members. It gives a new
-//! group the ID of the lost one, so that the stores accept it.
+//! `pd-recover -cluster-id ID -alloc-id ID` of tikv/pd, for clusters that have lost all their PD members. It
+//! gives a new group the ID of the lost one, so that the stores accept it.
 //!
-//! The group keeps its own records below its cluster ID, such as its members and its configuration. The transaction that
-//! changes the ID also copies them. The leader then starts its term again ([`pd_member::leadership`]).
+//! The group keeps its own records below its cluster ID, such as its members and its configuration. The
+//! transaction that changes the ID also copies them. The leader then starts its term again
+//! ([`pd_member::leadership`]).
 
 use bytes::Bytes;
 use pd_kv::etcd::{
@@ -17,8 +18,8 @@ use tracing::{info, warn};
 use super::ClientTxnError;
 use crate::LeaderSession;
 
-/// Number of attempts to copy the records. An attempt fails if one of them changes meanwhile. The bound of timestamps does so
-/// once per second.
+/// Number of attempts to copy the records. An attempt fails if one of them changes meanwhile. The bound of
+/// timestamps does so once per second.
 const ATTEMPTS_MAX: usize = 10;
 
 /// The data about the lost group in the transaction of `pd-recover`.
@@ -65,7 +66,8 @@ impl LostGroup {
                 Ok((has_lost, kv.range(&KeyRange::prefix(own.root()), 0, None)?.kvs))
             };
             let (has_lost, mut records) = kv.off_thread(read).await?;
-            // The history of an empty group says nothing about the lost one, and may not fit into a transaction.
+            // The history of an empty group says nothing about the lost one, and may not fit into a
+            // transaction.
             records.retain(|record| !record.key.starts_with(&session.keys.health("event")));
             if has_lost {
                 // The tool then says that the cluster is already bootstrapped.
@@ -81,12 +83,14 @@ impl LostGroup {
                 )));
             }
             if attempt == 0 {
-                // Clients that watch from a revision of the lost group would miss changes at lower revisions. This comes
-                // first, because nothing would repeat it after a failover that follows the transaction.
+                // Clients that watch from a revision of the lost group would miss changes at lower revisions.
+                // This comes first, because nothing would repeat it after a failover that follows the
+                // transaction.
                 let first = first_revision(kv.revision(), 0);
                 session.writer.raise_revision(first).await?;
             }
-            // Another tool may have changed the ID since this session began. The group can have stores by now.
+            // Another tool may have changed the ID since this session began. The group can have stores by
+            // now.
             let has_own_id = Compare::value(keys::CLUSTER_ID, keys::encode_be(session.cluster_id));
             let txn = self.transaction(&session.keys, &records).when(has_own_id);
             let done = session.writer.long_txn(txn).await?;

@@ -1,5 +1,5 @@
-//! tikv/pd's tools, such as `pd-recover`, write PD's own records directly to etcd. Clients may not write these keys here,
-//! so this module recognizes the tools' transactions and carries out what they mean.
+//! tikv/pd's tools, such as `pd-recover`, write PD's own records directly to etcd. Clients may not write
+//! these keys here, so this module recognizes the tools' transactions and carries out what they mean.
 
 mod lost_group;
 mod own_numbers;

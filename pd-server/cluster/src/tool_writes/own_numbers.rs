@@ -1,8 +1,8 @@
 //! Writes of tikv/pd's tools to numbers of PD itself, which may only rise. These tools write to etcd:
 //!
 //! - The simulator puts `alloc_id`, because it has chosen the IDs of its stores and Regions itself.
-//! - `pd-recover -from-old-member` puts `alloc_id` and deletes the records of all stores in one transaction. Here the
-//!   stores keep their records, because a running store does not register again.
+//! - `pd-recover -from-old-member` puts `alloc_id` and deletes the records of all stores in one transaction.
+//!   Here the stores keep their records, because a running store does not register again.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Finds the health checks that have begun or ended. A problem is identified by its code and by each store, member or rule that
-//! it is about, because its sentence and its grouping change while it lasts.
+//! Finds the health checks that have begun or ended. A problem is identified by its code and by each store,
+//! member or rule that it is about, because its sentence and its grouping change while it lasts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

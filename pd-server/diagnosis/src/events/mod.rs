@@ -1,4 +1,5 @@
-//! The replicated list of events. Each record holds the events of one moment as JSON, and its key holds that time.
+//! The replicated list of events. Each record holds the events of one moment as JSON, and its key holds that
+//! time.
 
 mod checks;
 mod pauses;
@@ -32,8 +33,8 @@ pub struct EventQuery {
     pub limit: usize,
 }
 
-/// The newest matching events that this member has, oldest first, and whether there are more. Sums of operators are left out
-/// first.
+/// The newest matching events that this member has, oldest first, and whether there are more. Sums of
+/// operators are left out first.
 pub async fn list(kv: &Kv, keys: &Keys, query: EventQuery) -> Result<(Vec<Event>, bool), KvError> {
     let range = KeyRange::between(key(keys, query.since_ms), key(keys, query.until_ms.max(query.since_ms)));
     let matches = move |event: &Event| {

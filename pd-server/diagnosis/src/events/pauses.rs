@@ -13,8 +13,8 @@ use crate::health::Pauses;
 /// A shorter freeze may have hit only the Raft thread, while other threads served timestamps.
 const FREEZE_MIN: Duration = Duration::from_millis(300);
 
-/// Returns one event for the pauses that began after `known_until`, with the cause of the longest, and when the last one ended.
-/// Adds them to `recent`.
+/// Returns one event for the pauses that began after `known_until`, with the cause of the longest, and when
+/// the last one ended. Adds them to `recent`.
 pub(super) async fn since(pd: &Pd, known_until: BootTime, recent: &mut Pauses) -> Option<(Event, BootTime)> {
     let pauses = merged(pd.raft.delays(BootTime::now().since(known_until)), known_until);
     let (longest, last) = (pauses.iter().max_by_key(|pause| pause.length)?, pauses.last()?);

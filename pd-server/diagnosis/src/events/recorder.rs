@@ -1,5 +1,5 @@
-//! Records events while this member leads. Each write also stores how far the recorder has come, so the next leader continues
-//! there, and no event is lost or repeated.
+//! Records events while this member leads. Each write also stores how far the recorder has come, so the next
+//! leader continues there, and no event is lost or repeated.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -29,7 +29,8 @@ const POSITION: &str = "event_position";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Health checks and operators are read in one of this many rounds.
 const ROUNDS_PER_LOOK: u64 = 5;
-/// The position is written after this many rounds even without events, so that the next leader has little history to read.
+/// The position is written after this many rounds even without events, so that the next leader has little
+/// history to read.
 const ROUNDS_PER_POSITION: u64 = 600;
 const BYTES_MAX: u64 = 64 << 20;
 /// One write deletes at most this much.

@@ -1,4 +1,5 @@
-//! Empty stores whose tombstone could not be written: as a check of the health status, and as a line of `why`.
+//! Empty stores whose tombstone could not be written: as a check of the health status, and as a line of
+//! `why`.
 //!
 //! The planner has finished with these stores. Only the write fails, and it is repeated until it succeeds.
 
@@ -8,8 +9,8 @@ use pd_cluster::StoreRecord;
 
 use super::constructors::of_stores;
 
-/// Failures before a store is reported. A single failure can come from a change of the leader, and the next attempt 10
-/// s later succeeds.
+/// Failures before a store is reported. A single failure can come from a change of the leader, and the next
+/// attempt 10 s later succeeds.
 const REPORTED_FROM: u64 = 2;
 
 /// A store whose tombstone could not be written several times.
@@ -60,8 +61,8 @@ impl FailedTombstone {
     }
 }
 
-/// One check for all of these stores, because they mostly have the same cause: a full disk, or a record that is too
-/// large.
+/// One check for all of these stores, because they mostly have the same cause: a full disk, or a record that
+/// is too large.
 pub fn check(without_tombstone: &[FailedTombstone], now_ms: u64) -> Option<Check> {
     let first = without_tombstone.iter().min_by_key(|without_tombstone| without_tombstone.since_ms)?;
     let others = without_tombstone.len() as u64 - 1;

@@ -9,7 +9,8 @@ use pd_cluster::{Cluster, StoreRecord};
 use super::constructors::of_stores;
 
 const FULL_WITHIN_S: u64 = 6 * 3_600;
-/// The first estimate needs 5 min. It must then hold for this many more, so that a short import raises no alarm.
+/// The first estimate needs 5 min. It must then hold for this many more, so that a short import raises no
+/// alarm.
 const MINUTES_MIN: u64 = 10;
 
 /// The stores with the seconds that they have left, the most urgent first.

@@ -1,5 +1,5 @@
-//! Turns the survey's findings into checks. Each finding describes itself, so this file only adds what all kinds share:
-//! times, the cause, and the commands that follow from cause, subjects and reason.
+//! Turns the survey's findings into checks. Each finding describes itself, so this file only adds what all
+//! kinds share: times, the cause, and the commands that follow from cause, subjects and reason.
 
 use api::{Check, CheckCause, Code, Subject};
 use scheduler::{
@@ -51,7 +51,8 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
     }
 }
 
-/// If a store fell silent before this leader began, its last heartbeat on record may not have been its last one.
+/// If a store fell silent before this leader began, its last heartbeat on record may not have been its last
+/// one.
 fn latest_start(finding: &Finding, part: &ClusterPart) -> Option<u64> {
     let is_of_stores = matches!(finding.kind, FindingKind::Region(_) | FindingKind::StoreSilent(_));
     let since = finding.since.filter(|since| is_of_stores && *since < part.health.began)?;

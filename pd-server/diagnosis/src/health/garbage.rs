@@ -1,4 +1,5 @@
-//! The checks for garbage collection that has stopped, or that a service, a transaction or a broken record holds back.
+//! The checks for garbage collection that has stopped, or that a service, a transaction or a broken record
+//! holds back.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,8 +15,8 @@ use pd_records::tso::LOGICAL_BITS;
 use super::WAIT_MAX;
 use super::constructors::{bare, single};
 
-/// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and changefeeds
-/// need less, and TiDB keeps 10 min by default.
+/// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and
+/// changefeeds need less, and TiDB keeps 10 min by default.
 const HELD_MS_MIN: u64 = 24 * 60 * 60 * 1_000;
 /// Garbage collection counts as stopped after this time in ms, whatever holds it back.
 const EXCUSED_MS: u64 = 3 * HELD_MS_MIN;
@@ -32,7 +33,8 @@ pub const OLDEST_TRANSACTION: &str =
 /// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
 pub type GcNeed = Result<Blocker, String>;
 
-/// Finds the oldest need. That reads all keyspaces, so a result is reused for a multiple of the time that it took.
+/// Finds the oldest need. That reads all keyspaces, so a result is reused for a multiple of the time that it
+/// took.
 #[derive(Clone, Default)]
 pub struct GcNeeds {
     last: Arc<Mutex<Option<LastRead>>>,
@@ -74,7 +76,8 @@ impl GcNeeds {
     }
 }
 
-/// `standing` is the safe point, unless it has advanced lately. A blocker that explains it needs only attention at first.
+/// `standing` is the safe point, unless it has advanced lately. A blocker that explains it needs only
+/// attention at first.
 pub fn checks(need: Option<&GcNeed>, standing: Option<u64>, now_ms: u64) -> Vec<Check> {
     let mut held = need.and_then(|need| check(need, now_ms));
     let stalled = standing.and_then(|safe_point| stalled(safe_point, now_ms));

@@ -1,4 +1,5 @@
-//! Gives all checks with one cause the same short headline, by which `pd-ctl` and the web page join them into one entry.
+//! Gives all checks with one cause the same short headline, by which `pd-ctl` and the web page join them into
+//! one entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +17,8 @@ struct Named {
     without_quorum: u64,
 }
 
-/// Turns each `headline` from a template into its text. In a template, `{}` stands for the stores or members of all checks that
-/// have this template.
+/// Turns each `headline` from a template into its text. In a template, `{}` stands for the stores or members
+/// of all checks that have this template.
 pub fn fill(checks: &mut [Check]) {
     let is_of_members = |check: &Check| matches!(check.subjects.first(), Some(Subject::Member(_)));
     let key = |check: &Check| (check.headline.clone(), is_of_members(check), check.muted_until_ms.is_some());

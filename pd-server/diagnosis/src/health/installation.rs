@@ -34,7 +34,8 @@ pub fn checks(members: &MemberPart) -> impl Iterator<Item = Check> {
     [file, stray, backups, plain].into_iter().flatten()
 }
 
-/// The members that have a problem, and a text that states each problem once, after the names and the `separator`.
+/// The members that have a problem, and a text that states each problem once, after the names and the
+/// `separator`.
 fn problems<'a>(
     members: &'a MemberPart,
     problem: fn(&Installation) -> &str,

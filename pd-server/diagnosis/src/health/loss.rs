@@ -10,8 +10,9 @@ use scheduler::StoreId;
 use super::HealthMonitor;
 
 impl HealthMonitor {
-    /// Computes the effect of losing `stores`. Returns `None` if there is no survey in this leader term, as before
-    /// bootstrap. The work runs on its own thread and reads published pages, so the planner is not asked.
+    /// Computes the effect of losing `stores`. Returns `None` if there is no survey in this leader term, as
+    /// before bootstrap. The work runs on its own thread and reads published pages, so the planner is not
+    /// asked.
     pub async fn loss(self: &Arc<Self>, session: &Arc<LeaderSession>, stores: &[u64]) -> Option<StoreLoss> {
         let lost: Vec<StoreId> = stores.iter().copied().map(StoreId).collect();
         let (loss, part) = self.read_survey(session, move |survey| survey.loss_of(&lost)).await?;

@@ -7,7 +7,7 @@ use pd_kv::PD_GROUP;
 use pd_kv::keys::Keys;
 use pd_kv::state::Phase;
 use pd_kv::wall_clock::now_ms;
-use pd_member::{MemberId, MemberState, answers};
+use pd_member::{MemberId, MemberState, responds};
 use pd_records::gc;
 use tls::Tls;
 
@@ -76,7 +76,8 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         ((it.name.clone(), security), (it.name, installation))
     });
     let (security, installations) = parts.unzip();
-    // Reads the clock only once, so that the reported time at which the clock catches up with the timestamps is exact.
+    // Reads the clock only once, so that the reported time at which the clock catches up with the timestamps
+    // is exact.
     let as_of_ms = now_ms();
     MemberPart {
         as_of_ms,
@@ -119,11 +120,11 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     }
 }
 
-/// Asks the other members whether they run, because there is no leader that knows. This shows which members need
-/// attention, and which ones only wait for them.
+/// Asks the other members whether they run, because there is no leader that knows. This shows which members
+/// need attention, and which ones only wait for them.
 async fn ask_whether_they_run(tls: &Tls, others: &mut [MemberState]) {
     let ask = async |other: &mut MemberState| {
-        other.healthy = Some(answers(tls, &other.member.client_urls, WAIT_MAX).await);
+        other.healthy = Some(responds(tls, &other.member.client_urls, WAIT_MAX).await);
     };
     join_all(others.iter_mut().map(ask)).await;
 }

@@ -1,7 +1,7 @@
 //! The health status of the cluster. The web page, `pd-ctl`, metrics and alerts share this one value.
 //!
-//! `status::health_status` is pure. This file collects its input: a survey of the planner's model, and what this
-//! member knows about itself and the others.
+//! `status::health_status` is pure. This file collects its input: a survey of the planner's model, and what
+//! this member knows about itself and the others.
 
 mod availability;
 mod causes;
@@ -61,7 +61,8 @@ use crate::tables::TableNames;
 const FRESH: Duration = Duration::from_secs(1);
 /// Interval of surveys while nobody asks. They make the "since" of a finding correct.
 const PAUSE: Duration = Duration::from_secs(5);
-/// After a survey, the pause is this many times as long as the survey took. So surveys use at most 1/20 of a core.
+/// After a survey, the pause is this many times as long as the survey took. So surveys use at most 1/20 of a
+/// core.
 const REST: u32 = 20;
 /// Longest such pause, because older results are of no use.
 const REST_MAX: Duration = Duration::from_secs(10);
@@ -74,8 +75,8 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Most key maps in memory. Each is kept for [`FRESH`], and a web page asks for one or two.
 const MAPS_MAX: usize = 8;
 
-/// Computes the health status, and keeps data between two computations. No caller waits for the planner longer than
-/// `WAIT_MAX`. One task at a time asks the planner, and all callers read its last result.
+/// Computes the health status, and keeps data between two computations. No caller waits for the planner
+/// longer than `WAIT_MAX`. One task at a time asks the planner, and all callers read its last result.
 pub struct HealthMonitor {
     pub(crate) pd: Arc<Pd>,
     sessions: LeaderSessions,
@@ -107,17 +108,18 @@ struct Surveyed {
     maps: Vec<(MapRequest, Arc<KeyMap>)>,
 }
 
-/// Marks that a question to the planner waits for its answer. The mark is removed on drop, however the task ends.
-struct PendingAnswer<'a>(&'a Mutex<Option<Instant>>);
+/// Marks that a question to the planner waits for its response. The mark is removed on drop, however the task
+/// ends.
+struct PendingResponse<'a>(&'a Mutex<Option<Instant>>);
 
-impl<'a> PendingAnswer<'a> {
+impl<'a> PendingResponse<'a> {
     fn since_now(asked: &'a Mutex<Option<Instant>>) -> Self {
         *asked.lock() = Some(Instant::now());
-        PendingAnswer(asked)
+        PendingResponse(asked)
     }
 }
 
-impl Drop for PendingAnswer<'_> {
+impl Drop for PendingResponse<'_> {
     fn drop(&mut self) {
         *self.0.lock() = None;
     }
@@ -125,7 +127,7 @@ impl Drop for PendingAnswer<'_> {
 
 /// A key map with its time and completeness.
 #[derive(Clone, Debug)]
-pub struct KeyMapAnswer {
+pub struct KeyMapResponse {
     pub map: Arc<KeyMap>,
     /// Time of the survey, in ms since 1970.
     pub as_of_ms: u64,
@@ -133,8 +135,9 @@ pub struct KeyMapAnswer {
     pub heard_permille: u16,
 }
 
-/// One number for each code, for the metric `pd_health_check{code,severity}`. It is 0 if there is no problem. A problem
-/// counts at least 1, because some checks describe a state of the whole cluster and have the count 0.
+/// One number for each code, for the metric `pd_health_check{code,severity}`. It is 0 if there is no problem.
+/// A problem counts at least 1, because some checks describe a state of the whole cluster and have the count
+/// 0.
 pub fn counts(health: &Health) -> impl Iterator<Item = (Code, Severity, u64)> + '_ {
     Code::ALL.iter().map(|code| {
         let checks = health.checks.iter().filter(|check| check.code == *code);
@@ -159,8 +162,9 @@ impl HealthMonitor {
         }
     }
 
-    /// Computes the health status. The leader includes all that it knows about Regions and stores. Other members report
-    /// only their own view. This takes less than a second, even if the planner or the disk hangs.
+    /// Computes the health status. The leader includes all that it knows about Regions and stores. Other
+    /// members report only their own view. This takes less than a second, even if the planner or the disk
+    /// hangs.
     pub async fn health(self: &Arc<Self>) -> Health {
         self.health_within(FRESH).await
     }
@@ -227,14 +231,14 @@ impl HealthMonitor {
         Some((found.map_err(|error| warn!(%error, "cannot read the survey of the cluster")).ok()?, part))
     }
 
-    /// The leader term, if this member may answer as the leader now. Does not wait for that.
+    /// The leader term, if this member may respond as the leader now. Does not wait for that.
     async fn leading(&self) -> Option<Arc<LeaderSession>> {
         self.pd.leadership.check().ok()?;
         self.sessions.serve().await.ok()
     }
 
-    /// Notes when the group loses or gets a leader, and repeats the survey while this member leads. Runs until `stop` is
-    /// cancelled.
+    /// Notes when the group loses or gets a leader, and repeats the survey while this member leads. Runs
+    /// until `stop` is cancelled.
     pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
         let mut changes = self.pd.leadership.subscribe();
         let mut look = tokio::time::interval(LOOK);
@@ -247,7 +251,8 @@ impl HealthMonitor {
             }
             let has_leader = self.pd.leadership.has_leader();
             self.note_leader(has_leader, now_ms());
-            // Nothing here waits for the planner, so the loss of a leader is noted even while the planner hangs.
+            // Nothing here waits for the planner, so the loss of a leader is noted even while the planner
+            // hangs.
             match self.sessions.current() {
                 Some(session) => drop(self.begin(&session, PAUSE)),
                 None => *self.surveyed.lock() = None,
@@ -275,7 +280,7 @@ impl HealthMonitor {
         u64::try_from(waited.as_millis()).ok()
     }
 
-    /// The mutes that this member has applied. While its disk does not answer, the ones that were read last.
+    /// The mutes that this member has applied. While its disk does not respond, the ones that were read last.
     async fn mutes(&self) -> Vec<Mute> {
         let cluster_id = self.pd.cluster_id();
         if cluster_id == 0 {
@@ -288,8 +293,8 @@ impl HealthMonitor {
         self.mutes.lock().clone()
     }
 
-    /// The leader's survey of the cluster, usually at most `age` old. `None` before bootstrap, before the first
-    /// survey of a term, or if the leader term ends meanwhile.
+    /// The leader's survey of the cluster, usually at most `age` old. `None` before bootstrap, before the
+    /// first survey of a term, or if the leader term ends meanwhile.
     async fn cluster(self: &Arc<Self>, session: &Arc<LeaderSession>, age: Duration) -> Option<ClusterPart> {
         self.wait_for_survey(session, age).await;
         self.surveyed.lock().as_ref().filter(|s| s.term == session.term).map(|s| s.part.clone())
@@ -300,13 +305,13 @@ impl HealthMonitor {
         self: &Arc<Self>,
         session: &Arc<LeaderSession>,
         request: MapRequest,
-    ) -> Option<KeyMapAnswer> {
+    ) -> Option<KeyMapResponse> {
         self.wait_for_survey(session, FRESH).await;
         let (survey, made, mapped) = {
             let surveyed = self.surveyed.lock();
             let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
             let known = surveyed.maps.iter().find(|(made_for, _)| *made_for == request);
-            let mapped = |map| KeyMapAnswer {
+            let mapped = |map| KeyMapResponse {
                 map,
                 as_of_ms: surveyed.part.wall_ms(surveyed.part.health.at),
                 heard_permille: surveyed.part.health.heard.regions_permille,
@@ -326,7 +331,7 @@ impl HealthMonitor {
             }
             surveyed.maps.push((request, Arc::clone(&map)));
         }
-        Some(KeyMapAnswer { map, ..mapped })
+        Some(KeyMapResponse { map, ..mapped })
     }
 
     /// Waits up to [`WAIT_MAX`] for a recent survey.
@@ -340,8 +345,8 @@ impl HealthMonitor {
         drop(made);
     }
 
-    /// Starts a survey if the last one is older than `age` and the pause after it is over. Does nothing if another task
-    /// makes one.
+    /// Starts a survey if the last one is older than `age` and the pause after it is over. Does nothing if
+    /// another task makes one.
     fn begin(self: &Arc<Self>, session: &Arc<LeaderSession>, age: Duration) -> Option<JoinHandle<()>> {
         let turn = Arc::clone(&self.turn).try_lock_owned().ok()?;
         let is_fresh = self.surveyed.lock().as_ref().is_some_and(|s| {
@@ -363,7 +368,7 @@ impl HealthMonitor {
             *self.surveyed.lock() = None;
             return;
         };
-        let owed = PendingAnswer::since_now(&self.asked);
+        let owed = PendingResponse::since_now(&self.asked);
         let ask = async {
             let question = |planner: &mut Planner, now| {
                 let part = ClusterPart {

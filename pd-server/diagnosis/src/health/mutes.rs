@@ -1,6 +1,6 @@
-//! Mutes of checks. A muted check is still reported and counted, together with the end of its mute. It only has no
-//! effect on the health status. Mutes are replicated, so that they survive a change of the leader. Each mute ends by
-//! itself.
+//! Mutes of checks. A muted check is still reported and counted, together with the end of its mute. It only
+//! has no effect on the health status. Mutes are replicated, so that they survive a change of the leader.
+//! Each mute ends by itself.
 
 use api::{Check, CheckCause, Code, Health, Mute, MuteRequest, Severity, Subject};
 use serde_json::Value;
@@ -13,8 +13,8 @@ pub const FOR_S_MAX: u64 = 7 * 86_400;
 const BY_MAX: usize = 64;
 /// Most bytes in the name of a subject, so that all mutes fit into one small value.
 const SUBJECT_BYTES_MAX: usize = 256;
-/// These codes cannot be muted. They mean that the leader is not available or lacks information. At such a time the
-/// mute could not be removed, and an unknown state must never count as healthy.
+/// These codes cannot be muted. They mean that the leader is not available or lacks information. At such a
+/// time the mute could not be removed, and an unknown state must never count as healthy.
 const NEVER: [Code; 4] = [Code::NoLeader, Code::NoTimestamps, Code::Learning, Code::OneMembersView];
 
 /// Why a mute is refused.
@@ -126,7 +126,8 @@ fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
 /// - a mute of its code
 /// - a mute of its code for the subject of its cause
 /// - a mute of its cause, unless the check is more severe
-/// - a mute of its code for each of its subjects, so that the mute of one store does not hide a check about two stores
+/// - a mute of its code for each of its subjects, so that the mute of one store does not hide a check about
+///   two stores
 fn until(check: &Check, mutes: &[Mute]) -> Option<u64> {
     // Stores that have failed together share a check, which is muted if it would be for each of them.
     if let Some(CheckCause { code, subject: None }) = check.cause
@@ -163,7 +164,8 @@ fn until(check: &Check, mutes: &[Mute]) -> Option<u64> {
 
 /// The stored form of mutes, which replaces the value `before`. `None` if no mute is left.
 ///
-/// Mutes of codes that only a newer version knows stay until they end, so that a roll-back of this member can be undone.
+/// Mutes of codes that only a newer version knows stay until they end, so that a roll-back of this member can
+/// be undone.
 pub fn replace(before: Option<&[u8]>, mutes: &[Mute], now_ms: u64) -> Option<Vec<u8>> {
     let mut all: Vec<Value> = stored(before.unwrap_or_default());
     all.retain(|mute| read(mute).is_none() && mute["until_ms"].as_u64().is_some_and(|until| until > now_ms));

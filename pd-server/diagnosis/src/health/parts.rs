@@ -1,4 +1,5 @@
-//! The input of the health status: what the leader knows about the cluster, and what this member knows about the members.
+//! The input of the health status: what the leader knows about the cluster, and what this member knows about
+//! the members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ pub struct MemberPart {
     pub leader: Option<String>,
     /// True if this member is the Raft leader.
     pub leading: bool,
-    /// True if this member leads and may answer, because it has a lease and a bound of timestamps.
+    /// True if this member leads and may respond, because it has a lease and a bound of timestamps.
     pub serves: bool,
     pub is_learner: bool,
     pub term: u64,

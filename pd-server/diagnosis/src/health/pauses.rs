@@ -1,4 +1,5 @@
-//! The recent pauses of timestamps. The recorder of events notes them, and the health status reports repeated ones.
+//! The recent pauses of timestamps. The recorder of events notes them, and the health status reports repeated
+//! ones.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,12 +1,12 @@
-//! Converts a refusal of the planner to a line: the text, the deciding number with its limit, the subject, and the
-//! commands that help.
+//! Converts a refusal of the planner to a line: the text, the deciding number with its limit, the subject,
+//! and the commands that help.
 
 use api::{Reason, Subject};
 use pd_records::config::catalog;
 use scheduler::{LimitKind, Rate, Refusal, StoreId, StoreLimit};
 
-/// Shows what halted scheduling would move, and then resumes it. PD does not know who halted it. After a restore, the old
-/// configuration can ask for fewer replicas, and PD would remove the others at once.
+/// Shows what halted scheduling would move, and then resumes it. PD does not know who halted it. After a
+/// restore, the old configuration can ask for fewer replicas, and PD would remove the others at once.
 pub const RESUME_SCHEDULING: [&str; 2] =
     ["pd-ctl plan set halt-scheduling false", "pd-ctl config set halt-scheduling false"];
 /// Shows how far the unsafe recovery is.
@@ -211,7 +211,8 @@ pub fn remedies(refusals: &[Refusal]) -> Vec<String> {
     commands
 }
 
-/// Adapts commands to a running unsafe recovery. Scheduling is halted until it ends, whatever the configuration says.
+/// Adapts commands to a running unsafe recovery. Scheduling is halted until it ends, whatever the
+/// configuration says.
 pub fn during_recovery(mut commands: Vec<String>) -> Vec<String> {
     let before = commands.len();
     let is_replaced = |command: &str| command == SHOW_RECOVERY || RESUME_SCHEDULING.contains(&command);

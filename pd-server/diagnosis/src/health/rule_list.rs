@@ -11,7 +11,8 @@ use scheduler::{PlacementRule, RuleState, Survey, TargetRole};
 use super::HealthMonitor;
 
 impl HealthMonitor {
-    /// At most `limit` of the rules whose names contain `name`. `None` if there is no survey in this leader term.
+    /// At most `limit` of the rules whose names contain `name`. `None` if there is no survey in this leader
+    /// term.
     pub async fn rules(
         self: &Arc<Self>,
         session: &Arc<LeaderSession>,

@@ -1,5 +1,5 @@
-//! Computes the health status. This is a pure function of what the leader knows about the cluster, and what this member
-//! knows about the members.
+//! Computes the health status. This is a pure function of what the leader knows about the cluster, and what
+//! this member knows about the members.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -26,7 +26,8 @@ mod tests;
 const LAST_MOMENT: Duration = Duration::from_secs(253_402_300_799);
 /// A member that lacks this many entries of the log is reported. A busy group writes fewer in a second.
 const LAG_ENTRIES_MAX: u64 = 1_000;
-/// A connected member that accepts no entries for this time is reported. It is as long as hundreds of heartbeats.
+/// A connected member that accepts no entries for this time is reported. It is as long as hundreds of
+/// heartbeats.
 const STUCK_MS_MAX: u64 = 10_000;
 /// Most voters that a sentence names with their URLs.
 const VOTERS_NAMED_MAX: usize = 6;
@@ -39,10 +40,12 @@ const CLOCK_MS_MIN: u64 = 1;
 /// A leader without timestamps for this time is not just new, and a restart is suggested.
 const NO_TIMESTAMPS_MS_MAX: u64 = 30_000;
 
-/// A shadow that cannot read tikv/pd is reported once its data has this age. A change of tikv/pd's leader takes less.
+/// A shadow that cannot read tikv/pd is reported once its data has this age. A change of tikv/pd's leader
+/// takes less.
 const SHADOW_AGE_MS_MAX: u64 = 30_000;
 
-/// Computes the health status. `cluster` is set on a leader that may answer, once the cluster is bootstrapped.
+/// Computes the health status. `cluster` is set on a leader that may respond, once the cluster is
+/// bootstrapped.
 pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Health {
     let mut found = lead(member);
     found.extend(begun(member));
@@ -125,7 +128,8 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     health
 }
 
-/// The survey assumes that all replicas work, so its result only holds while no Region or store has a problem.
+/// The survey assumes that all replicas work, so its result only holds while no Region or store has a
+/// problem.
 fn survives(cluster: &ClusterPart) -> Option<String> {
     let ClusterHealth { learning, findings, survives, .. } = &cluster.health;
     let has_failed = |it: &scheduler::Finding| it.kind < FindingKind::DrainBlocked;
@@ -173,8 +177,8 @@ fn lead(member: &MemberPart) -> Vec<Check> {
     vec![Check { count: 1, since_ms, oldest_ms: for_ms, next, ..bare(code, summary) }]
 }
 
-/// Names the voters that must run before a leader can be elected: the silent ones if they are known, or else all
-/// others.
+/// Names the voters that must run before a leader can be elected: the silent ones if they are known, or else
+/// all others.
 fn majority(member: &MemberPart) -> Option<String> {
     let voters: Vec<&MemberState> = member.others.iter().filter(|o| o.votes()).collect();
     let silent: Vec<&MemberState> = voters.iter().copied().filter(|o| o.healthy == Some(false)).collect();
@@ -213,8 +217,8 @@ fn begun(member: &MemberPart) -> Option<Check> {
         ));
     }
     let summary = "the cluster is empty, because no store has started yet".to_owned();
-    // The command may be run on this machine or on another one. A store on a loopback address works only on this
-    // machine.
+    // The command may be run on this machine or on another one. A store on a loopback address works only on
+    // this machine.
     let host = if is_loopback(&member.address) { "127.0.0.1" } else { "HOST" };
     // A store takes its certificates only from a file.
     let file = if member.uses_tls { " --config store.toml" } else { "" };
@@ -268,8 +272,8 @@ fn learning(cluster: &ClusterPart) -> Option<Check> {
     let summary = format!("the new leader has heard from {regions} and {} of {stores}", heard.stores);
     let since = cluster.wall_ms(*began);
     Some(Check {
-        // Number of stores without a heartbeat. If all have sent one, the leader still waits for Regions, which counts
-        // as 1.
+        // Number of stores without a heartbeat. If all have sent one, the leader still waits for Regions,
+        // which counts as 1.
         count: heard.stores_expected.saturating_sub(heard.stores).max(1),
         since_ms: Some(since),
         oldest_ms: Some(cluster.wall_ms_at.saturating_sub(since)),
@@ -372,7 +376,8 @@ fn even(member: &MemberPart) -> Option<Check> {
     if !learners.is_empty() {
         summary.push_str(&format!("; {} stays a learner until another member joins", learners.join(", ")));
     }
-    // Other machines cannot reach a member with the default URLs. On this machine, the default ports are in use.
+    // Other machines cannot reach a member with the default URLs. On this machine, the default ports are in
+    // use.
     let (client, peer) = match is_loopback(&member.address) {
         true => ("127.0.0.1:3379", "127.0.0.1:3380"),
         false => ("HOST:2379", "HOST:2380"),
@@ -401,20 +406,20 @@ fn full_disks(member: &MemberPart) -> Option<Check> {
     let names = own.iter().map(|_| &member.name).chain(full.iter().map(|other| &other.member.name));
     let next = member.disk.as_ref().map_or("pd-ctl member".to_owned(), |disk| {
         let shown = if disk.free.files < disk.needed.files { "-i" } else { "-h" };
-        format!("df {shown} {}", disk.folder.display())
+        format!("df {shown} {}", disk.directory.display())
     });
     of_members(Code::MemberDiskFull, summary, names, next)
 }
 
 /// Says what is missing on a full disk.
 fn shortage(disk: &disk::Full) -> String {
-    let (folder, free, needed) = (disk.folder.display(), disk.free, disk.needed);
+    let (directory, free, needed) = (disk.directory.display(), disk.free, disk.needed);
     if free.bytes < needed.bytes {
-        format!("{} are free in {folder}, but {} are needed", bytes(free.bytes), bytes(needed.bytes))
+        format!("{} are free in {directory}, but {} are needed", bytes(free.bytes), bytes(needed.bytes))
     } else if free.files < needed.files {
-        format!("{} inodes are free in {folder}, but {} are needed", free.files, needed.files)
+        format!("{} inodes are free in {directory}, but {} are needed", free.files, needed.files)
     } else {
-        format!("a write ran out of space in {folder}, perhaps because of a quota")
+        format!("a write ran out of space in {directory}, perhaps because of a quota")
     }
 }
 

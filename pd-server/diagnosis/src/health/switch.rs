@@ -61,7 +61,8 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
     Some(single(code, summary, "pd-ctl health"))
 }
 
-/// What to do at a learner if the only voter is lost. A restored group knows of no switch, so no old etcd may run beside it.
+/// What to do at a learner if the only voter is lost. A restored group knows of no switch, so no old etcd may
+/// run beside it.
 pub(super) fn without_the_voter(progress: &Progress) -> String {
     let restore = "run `pd-ctl snapshot save pd.snap` here, and restore that";
     match progress {

@@ -257,7 +257,8 @@ fn region_summary(
         None if healthy && explanation.now.contains(&Refusal::ScatterQueued(id)) => {
             format!("region {id} is healthy: {voters} of {wanted} replicas, and waits to be scattered")
         }
-        // A label or a scatter that holds the Region in place does not make it unhealthy. Each has its own line.
+        // A label or a scatter that holds the Region in place does not make it unhealthy. Each has its own
+        // line.
         None if healthy && explanation.now.iter().all(only_holds) => {
             format!("region {id} is healthy: {voters} of {wanted} replicas, nothing to do")
         }
@@ -276,8 +277,8 @@ fn region_summary(
     }
 }
 
-/// The checks of the health status that a store causes. `why` repeats them, because `status` sends people to `why`,
-/// which must not say less.
+/// The checks of the health status that a store causes. `why` repeats them, because `status` sends people to
+/// `why`, which must not say less.
 pub fn caused_by(health: Health, store: u64) -> Vec<Check> {
     let (subject, command) = (Subject::Store(store), format!("pd-ctl why store {store}"));
     let is_caused = |check: &Check| {
@@ -289,8 +290,8 @@ pub fn caused_by(health: Health, store: u64) -> Vec<Check> {
     health.checks.into_iter().filter(is_caused).collect()
 }
 
-/// Explains the state of a store, and why it gets no replicas or keeps the ones it has. `caused` are the checks that
-/// the store causes.
+/// Explains the state of a store, and why it gets no replicas or keeps the ones it has. `caused` are the
+/// checks that the store causes.
 pub fn store(
     facts: StoreFacts,
     without_tombstone: Option<&FailedTombstone>,
@@ -320,7 +321,8 @@ pub fn store(
         };
         lines.push(Reason {
             text: match problem {
-                // A removed store is not silent, so it has its own text. PD knows each store that it explains.
+                // A removed store is not silent, so it has its own text. PD knows each store that it
+                // explains.
                 StoreProblem::Gone | StoreProblem::Unregistered => format!("store {id} was removed"),
                 StoreProblem::Disconnected => {
                     format!("store {id} has sent no heartbeat for {}{rule}", silence(&surveyed.status, now))
@@ -349,8 +351,8 @@ pub fn store(
     ];
     for refusal in refuses.into_iter().flatten() {
         let line = reason(refusal);
-        // A reason that stops all schedulers is listed once. The silence or removal of the store is already listed
-        // above.
+        // A reason that stops all schedulers is listed once. The silence or removal of the store is already
+        // listed above.
         let is_reported = lines.iter().any(|reported: &Reason| {
             reported.text == line.text || reported.kind == line.kind && line.kind.as_deref() == Some("Halted")
         });
@@ -363,10 +365,11 @@ pub fn store(
     }
     let exclusion = explanation.exclusion.as_ref().filter(|_| explanation.refuses_peers.is_empty());
     lines.extend(exclusion.map(reason));
-    // The summary quotes the first of the lines so far, so the load, which is seldom a problem, stays out of it.
+    // The summary quotes the first of the lines so far, so the load, which is seldom a problem, stays out of
+    // it.
     let about_load = lines.len();
     lines.extend(load::store_line(&explanation.levels, &explanation.verdict));
-    // The whole answer is about this store, so its lines need no link to it.
+    // The whole response is about this store, so its lines need no link to it.
     for line in lines.iter_mut().filter(|line| line.subject == Some(Subject::Store(id.0))) {
         line.subject = None;
     }
@@ -588,7 +591,7 @@ fn noted_reason(noted: &scheduler::Noted, clock: Clock) -> Reason {
     Reason { at_ms: Some(clock.ms(noted.at)), times: Some(noted.times), ..reason(&noted.refusal) }
 }
 
-/// The same answer while an unsafe recovery halts scheduling.
+/// The same response while an unsafe recovery halts scheduling.
 pub fn during_recovery(why: Why) -> Why {
     Why { next: super::reason::during_recovery(why.next), ..why }
 }

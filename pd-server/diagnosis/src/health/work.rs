@@ -1,4 +1,5 @@
-//! Drains, joins and repairs that are in progress: how far they are, how long they will take, and what limits them.
+//! Drains, joins and repairs that are in progress: how far they are, how long they will take, and what limits
+//! them.
 
 use std::collections::VecDeque;
 

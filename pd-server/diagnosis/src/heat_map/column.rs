@@ -3,7 +3,8 @@
 use prost::Message;
 use scheduler::{HeatBand, RegionId, StoreId};
 
-/// Keys are cut after this many groups of nine bytes, which limits a column to about 24 KiB and a day to 34 MiB.
+/// Keys are cut after this many groups of nine bytes, which limits a column to about 24 KiB and a day to 34
+/// MiB.
 const KEY_GROUPS_MAX: usize = 10;
 
 #[derive(Message)]

@@ -105,7 +105,8 @@ impl HeatQuery {
         self.end.is_empty() || *key < self.end
     }
 
-    /// Decodes one column at a time, and returns its time with the load and the end of each band in the requested range.
+    /// Decodes one column at a time, and returns its time with the load and the end of each band in the
+    /// requested range.
     fn bands<'a>(&'a self, value: &[u8]) -> impl Iterator<Item = (u64, f32, HeatBand, Bytes)> + use<'a> {
         let (at_ms, bands) = column::decode(value).unwrap_or_default();
         let ends: Vec<Bytes> =

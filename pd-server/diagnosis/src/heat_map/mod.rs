@@ -1,4 +1,5 @@
-//! The load of the key space in the last 24 hours. Once a minute, the leader stores it as one replicated record, a *column*.
+//! The load of the key space in the last 24 hours. Once a minute, the leader stores it as one replicated
+//! record, a *column*.
 
 mod column;
 mod map;

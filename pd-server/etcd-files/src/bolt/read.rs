@@ -27,8 +27,8 @@ type VisitEntry<'a> = dyn FnMut(&[u8], &[u8], bool) -> io::Result<()> + 'a;
 impl Database {
     /// Finds the newest state in the file. Fails if the file cannot be read or is not a bbolt database.
     pub(crate) fn open(file: File) -> io::Result<Self> {
-        // Two meta pages are written in turn, and say where the tree starts. The second one follows the first, whose
-        // size may be any power of 2.
+        // Two meta pages are written in turn, and say where the tree starts. The second one follows the
+        // first, whose size may be any power of 2.
         let places = std::iter::once(0).chain((9..=16).map(|power| 1_u64 << power));
         let metas = places.filter_map(|at| meta(&file, at));
         let newest = metas.max_by_key(|(transaction, ..)| *transaction);

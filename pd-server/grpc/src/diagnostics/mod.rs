@@ -1,5 +1,5 @@
-//! `diagnosticspb.Diagnostics`: the log and the machine of the member that is asked. TiDB shows them in tables such as
-//! `information_schema.cluster_log`.
+//! `diagnosticspb.Diagnostics`: the log and the machine of the member that is asked. TiDB shows them in
+//! tables such as `information_schema.cluster_log`.
 
 use futures::stream;
 use pd_front::{Policy, ResponseGuards};
@@ -67,8 +67,8 @@ struct FoundLines {
 }
 
 impl FoundLines {
-    /// Finds the next lines. `None` at the end of the log. TiDB ignores the rest of a response after an empty message,
-    /// so there is none.
+    /// Finds the next lines. `None` at the end of the log. TiDB ignores the rest of a response after an empty
+    /// message, so there is none.
     async fn next(mut self) -> Result<Option<(wire::SearchLogResponse, Self)>, Status> {
         let memory = self.call.memory().reserve(SMALL_RESPONSE_BYTES).await?;
         loop {

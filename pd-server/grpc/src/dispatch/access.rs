@@ -1,4 +1,5 @@
-//! The checks that admission cannot make: those of the keys in a request, and of permissions that change during a call.
+//! The checks that admission cannot make: those of the keys in a request, and of permissions that change
+//! during a call.
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ use tonic::Status;
 
 use super::call::Call;
 
-/// How long a response waits for this member to read the current users. Without a limit, a member whose state hangs or is
-/// unreadable would hold its clients' streams without an error.
+/// How long a response waits for this member to read the current users. Without a limit, a member whose state
+/// hangs or is unreadable would hold its clients' streams without an error.
 const USERS_READ_MAX: Duration = Duration::from_secs(10);
 
 /// Checks that the sender of a call may read a range of keys.
@@ -50,8 +51,8 @@ fn check(call: &Call, range: &KeyRange, access: KeyAccess) -> Result<(), Status>
     Ok(())
 }
 
-/// Checks that the sender of a call still has the permissions with which it was admitted. Call it after keys were read
-/// and before they are sent, because the same revisions may have changed users.
+/// Checks that the sender of a call still has the permissions with which it was admitted. Call it after keys
+/// were read and before they are sent, because the same revisions may have changed users.
 ///
 /// # Errors
 /// `UNAVAILABLE`, so that the client sends its request again and is checked again.

@@ -166,7 +166,8 @@ impl ConnectionState {
         });
     }
 
-    /// Waits until the store at the other end of this connection is known, which is never if there are several.
+    /// Waits until the store at the other end of this connection is known, which is never if there are
+    /// several.
     pub async fn store(&self) -> u64 {
         let mut store = self.store.subscribe();
         if let Ok(known) = store.wait_for(|store| matches!(store, ConnectedStore::One(_))).await

@@ -1,5 +1,5 @@
-//! The leader's state, as handlers see it: only through [`ConfirmedSessions`], which lets a response pass only if it is
-//! [`Confirmed`].
+//! The leader's state, as handlers see it: only through [`ConfirmedSessions`], which lets a response pass
+//! only if it is [`Confirmed`].
 
 use std::sync::Arc;
 
@@ -19,9 +19,9 @@ use crate::etcd::errors;
 
 /// Runs a call that only the leader serves.
 ///
-/// Every response comes from this member's state, even an error, and clients take "not found" as proof. So the lease is
-/// checked again after each call, and a response is sent only if this member still led in the same term after it had read
-/// the state.
+/// Every response comes from this member's state, even an error, and clients take "not found" as proof. So
+/// the lease is checked again after each call, and a response is sent only if this member still led in the
+/// same term after it had read the state.
 #[derive(Clone, Copy)]
 pub struct ConfirmedSessions<'a> {
     sessions: &'a LeaderSessions,
@@ -52,7 +52,8 @@ impl<'a> ConfirmedSessions<'a> {
         Self { needs_cluster: false, ..self }
     }
 
-    /// Whether this member runs an unsafe recovery. The result is not confirmed, so it must not be sent to a client.
+    /// Whether this member runs an unsafe recovery. The result is not confirmed, so it must not be sent to a
+    /// client.
     pub(crate) fn is_recovering(self) -> bool {
         let cluster = self.sessions.current().and_then(|session| session.cluster().ok());
         cluster.is_some_and(|cluster| cluster.is_recovering())
@@ -76,7 +77,8 @@ impl<'a> ConfirmedSessions<'a> {
         header::respond(self.context, session.cluster_id, session.confirm(result).await?)
     }
 
-    /// Like [`Self::lead`], for a response of about `bytes` bytes. Nothing is read before there is memory for it.
+    /// Like [`Self::lead`], for a response of about `bytes` bytes. Nothing is read before there is memory for
+    /// it.
     pub(crate) async fn lead_large<Q, A, F>(
         self,
         bytes: usize,
@@ -103,7 +105,8 @@ impl<'a> ConfirmedSessions<'a> {
         session.confirm(response).await.map_err(self.leader_changed)?.into_inner()
     }
 
-    /// Responds to each message of a stream until the client closes it, a response is an error, or the leader term ends.
+    /// Responds to each message of a stream until the client closes it, a response is an error, or the leader
+    /// term ends.
     pub(crate) async fn respond_to_each<Q, A, F>(
         self,
         requests: Streaming<Q>,
@@ -137,9 +140,10 @@ impl<'a> ConfirmedSessions<'a> {
         Ok(Response::new(Box::pin(responses)))
     }
 
-    /// The session for a stream, which must check each message with [`LeaderSession::check_cluster_id`] and end with the
-    /// leader term. It may send only applied changes, timestamps, responses that it confirms one by one, and commands to
-    /// stores. A command needs no confirmation, because the store checks the Region's epoch in it.
+    /// The session for a stream, which must check each message with [`LeaderSession::check_cluster_id`] and
+    /// end with the leader term. It may send only applied changes, timestamps, responses that it confirms one
+    /// by one, and commands to stores. A command needs no confirmation, because the store checks the Region's
+    /// epoch in it.
     pub(crate) async fn open_stream(self) -> Result<Arc<LeaderSession>, Status> {
         self.enter().await
     }

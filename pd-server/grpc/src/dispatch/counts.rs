@@ -1,5 +1,5 @@
-//! Counts gRPC calls by method and outcome. The outcome is in the trailers, so each response body is watched until they
-//! pass.
+//! Counts gRPC calls by method and outcome. The outcome is in the trailers, so each response body is watched
+//! until they pass.
 
 use std::pin::Pin;
 use std::sync::Arc;

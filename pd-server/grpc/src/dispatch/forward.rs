@@ -1,9 +1,10 @@
-//! Forwards calls to the leader, unchanged and including streams. A client that can reach only this member names the leader
-//! in the metadata `pd-forwarded-host`. Calls that clients send to any member, as they would to etcd, are forwarded without
-//! it. No call is forwarded twice.
+//! Forwards calls to the leader, unchanged and including streams. A client that can reach only this member
+//! names the leader in the metadata `pd-forwarded-host`. Calls that clients send to any member, as they would
+//! to etcd, are forwarded without it. No call is forwarded twice.
 //!
-//! Each client connection gets its own connection to the leader, so that the leader's per-connection limits apply to every
-//! client, however it connects. Only small writes share one connection, which saves most of their system calls.
+//! Each client connection gets its own connection to the leader, so that the leader's per-connection limits
+//! apply to every client, however it connects. Only small writes share one connection, which saves most of
+//! their system calls.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -32,11 +33,12 @@ use crate::etcd::errors;
 
 /// Metadata that names the member to which a call must be forwarded.
 const FORWARDED_HOST: &str = "pd-forwarded-host";
-/// Marks a call that another member has forwarded. It goes no further, even if this member does not lead either.
+/// Marks a call that another member has forwarded. It goes no further, even if this member does not lead
+/// either.
 const FORWARDED: &str = "pd-passed-on";
 
-/// Timeout for connecting to the leader. It is longer than any connection within a cluster takes, and shorter than the
-/// timeouts of clients.
+/// Timeout for connecting to the leader. It is longer than any connection within a cluster takes, and shorter
+/// than the timeouts of clients.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// Pings find a leader that disappeared without closing its connections. Forwarded streams end then, and
 /// an idle connection is replaced before it fails the next call.
@@ -106,8 +108,8 @@ impl Forwarder {
         }
     }
 
-    /// The leader, for a call that only it can serve. During an election, the call waits for the next leader for a moment.
-    /// Without one, this member responds with an error itself.
+    /// The leader, for a call that only it can serve. During an election, the call waits for the next leader
+    /// for a moment. Without one, this member responds with an error itself.
     async fn leader_for(&self, responder: Responder, headers: &HeaderMap) -> Option<Authority> {
         let needs_leader = matches!(responder, Leader | LeaderOrLocal);
         if !needs_leader || headers.contains_key(FORWARDED) || self.pd.leadership.is_leading() {
@@ -132,8 +134,8 @@ impl Forwarder {
         to: Authority,
     ) -> Result<Response<Body>, Status> {
         let connection = context.connection();
-        // Applies the limit for password checks here, because the leader sees all forwarded logins as coming from this
-        // member.
+        // Applies the limit for password checks here, because the leader sees all forwarded logins as coming
+        // from this member.
         let _password = match rpc.special {
             Some(Special::Login) => Some(connection.client.take_password().await),
             Some(_) | None => None,
@@ -173,8 +175,8 @@ impl Forwarder {
         }
         let state = ConnectionState::of(context);
         let sent = state.leader_channel.get_or_init(|| leader_channel(&self.pd.config.tls)).request(request);
-        // A connection stays on the threads that open it and may carry timestamps later, so low-priority threads must not
-        // open it.
+        // A connection stays on the threads that open it and may carry timestamps later, so low-priority
+        // threads must not open it.
         let response = if rpc.policy.cost == Bulk {
             AbortOnDropHandle::new(connection.runtime.spawn(sent))
                 .await

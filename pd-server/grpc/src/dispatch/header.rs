@@ -1,5 +1,5 @@
-//! The header of PD's responses, and the errors of its calls. PD reports its own errors in the header, with the gRPC
-//! status OK.
+//! The header of PD's responses, and the errors of its calls. PD reports its own errors in the header, with
+//! the gRPC status OK.
 
 use pd_cluster::{BootstrapError, CallError, NotBootstrapped, StoreRefusal, WrongCluster};
 use pd_front::{RequestContext, log_rejection};

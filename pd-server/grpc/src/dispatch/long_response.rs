@@ -1,4 +1,5 @@
-//! A response with one long message, which is encoded while the client reads it, so that its length costs no memory.
+//! A response with one long message, which is encoded while the client reads it, so that its length costs no
+//! memory.
 
 use std::future::ready;
 use std::pin::Pin;

@@ -1,5 +1,5 @@
-//! The way from a request to its handler. The path is looked up once. After admission, the call is counted, and is then
-//! either forwarded to the leader or served by this member.
+//! The way from a request to its handler. The path is looked up once. After admission, the call is counted,
+//! and is then either forwarded to the leader or served by this member.
 
 pub mod access;
 pub mod call;
@@ -147,8 +147,8 @@ async fn dispatch(
     let request =
         request.map(|body| RequestBody::new(body, RequestContext::clone(call), bytes_max, received));
     let response = (rpc.handler)(call.clone(), request).await;
-    // The write that enables users is readable a moment before calls are checked against it, and it contains the key
-    // that signs tokens.
+    // The write that enables users is readable a moment before calls are checked against it, and it contains
+    // the key that signs tokens.
     let confirmed = if call.reads_users() { Box::pin(access::confirm_caller(call)).await } else { Ok(()) };
     let succeeded = response.headers().get("grpc-status").is_none_or(|status| status == "0");
     call.end_audit(succeeded && confirmed.is_ok());

@@ -1,6 +1,6 @@
-//! A stream that is polled again only after it has woken its task. Code that writes a response polls its source two or
-//! three more times for each response. Through all layers of a request body, that would cost as much as receiving the
-//! request itself.
+//! A stream that is polled again only after it has woken its task. Code that writes a response polls its
+//! source two or three more times for each response. Through all layers of a request body, that would cost as
+//! much as receiving the request itself.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures::task::AtomicWaker;
 use futures::{Stream, StreamExt};
 
-/// Wraps a stream as described at the top of the file. The stream must wake its task whenever it has an item. A stream
-/// that expects to be polled anyway would never be polled again.
+/// Wraps a stream as described at the top of the file. The stream must wake its task whenever it has an item.
+/// A stream that expects to be polled anyway would never be polled again.
 pub struct PollOnWake<S> {
     stream: S,
     flag: Arc<WakeFlag>,

@@ -1,5 +1,5 @@
-//! The body of a call that this member serves. It limits the memory and the time for messages that have arrived only in
-//! part, and rejects those that arrive after the permissions of their sender have changed.
+//! The body of a call that this member serves. It limits the memory and the time for messages that have
+//! arrived only in part, and rejects those that arrive after the permissions of their sender have changed.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,7 +53,8 @@ impl RequestBody {
         check_not_outdated(&self.context)
     }
 
-    /// A message counts with its whole length as soon as that is known, because the decoder reserves that much memory.
+    /// A message counts with its whole length as soon as that is known, because the decoder reserves that
+    /// much memory.
     fn hold(&self, bytes: usize) -> Result<IncompleteMessage, Status> {
         // The decoder rejects larger messages.
         let counted = bytes.min(self.bytes_max);
@@ -85,8 +86,8 @@ struct IncompleteMessage {
     overdue: Pin<Box<Sleep>>,
 }
 
-/// The position in a body, which is a sequence of messages. Each message starts with a flag of one byte and its length
-/// in four bytes.
+/// The position in a body, which is a sequence of messages. Each message starts with a flag of one byte and
+/// its length in four bytes.
 #[derive(Default)]
 struct FramePosition {
     prefix: [u8; 5],

@@ -1,5 +1,5 @@
-//! Memory for responses that clients have not read yet. If a client stops reading, its further calls wait for its own
-//! memory, so it does not delay other clients.
+//! Memory for responses that clients have not read yet. If a client stops reading, its further calls wait for
+//! its own memory, so it does not delay other clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,8 +27,8 @@ impl<'a> ResponseMemory<'a> {
         Self { context, max_wait: pd_limits::MEMORY_WITHIN }
     }
 
-    /// Reserves memory for a response of about `bytes` bytes that is about to be read. Waiting calls are served in
-    /// order.
+    /// Reserves memory for a response of about `bytes` bytes that is about to be read. Waiting calls are
+    /// served in order.
     ///
     /// # Errors
     /// `RESOURCE_EXHAUSTED` if there is no memory within 10 s.
@@ -38,8 +38,8 @@ impl<'a> ResponseMemory<'a> {
         self.in_total(of_connection, bytes, until).await
     }
 
-    /// Like [`Self::reserve`] for a response of unknown size, up to `most` bytes. Measures it only if there is too little
-    /// memory for that size at the moment.
+    /// Like [`Self::reserve`] for a response of unknown size, up to `most` bytes. Measures it only if there
+    /// is too little memory for that size at the moment.
     pub async fn reserve_up_to<E: From<Status>>(
         self,
         most: usize,
@@ -53,8 +53,8 @@ impl<'a> ResponseMemory<'a> {
         Ok(self.in_total(of_connection, measure.await?, until).await?)
     }
 
-    /// Takes memory from the limit of the connection. If that is used up, the call waits for the client's own unread
-    /// responses, so that it does not delay other clients.
+    /// Takes memory from the limit of the connection. If that is used up, the call waits for the client's own
+    /// unread responses, so that it does not delay other clients.
     async fn of_connection(self, bytes: usize, until: Instant) -> Result<OwnedSemaphorePermit, Status> {
         let permits = pd_limits::permits(counted(bytes));
         let unread = Arc::clone(&ConnectionState::of(self.context).unread);
@@ -84,8 +84,8 @@ impl<'a> ResponseMemory<'a> {
     }
 }
 
-/// The size with which a response counts. Two of the largest fit into the limit of a connection. A response without keys
-/// counts, too.
+/// The size with which a response counts. Two of the largest fit into the limit of a connection. A response
+/// without keys counts, too.
 fn counted(bytes: usize) -> usize {
     bytes.clamp(1, pd_limits::UNREAD_BYTES_MAX / 2)
 }

@@ -58,8 +58,8 @@ impl Rpc {
     }
 }
 
-/// Defines the function that registers one kind of call. `$serve` is tonic's name for that kind, and `$stream` is the
-/// type parameter for a stream of responses.
+/// Defines the function that registers one kind of call. `$serve` is tonic's name for that kind, and
+/// `$stream` is the type parameter for a stream of responses.
 macro_rules! register_kind {
     ($kind:ident, $serve:ident, $method:ty, $request:ty, $response:ident $(, $stream:ident)?) => {
         pub fn $kind<Q, A, F $(, $stream)?>(

@@ -1,6 +1,6 @@
-//! Small writes of etcd's API that a follower forwards. Those of all clients can share a connection to the leader,
-//! because no client can hold it up: the follower has the whole request before it sends it, and reads the whole response
-//! immediately.
+//! Small writes of etcd's API that a follower forwards. Those of all clients can share a connection to the
+//! leader, because no client can hold it up: the follower has the whole request before it sends it, and reads
+//! the whole response immediately.
 
 use std::future::ready;
 
@@ -29,7 +29,8 @@ pub async fn recognize(
     context: &RequestContext,
     request: Request<axum::body::Body>,
 ) -> Result<(Request<Body>, bool), Status> {
-    // Writes of readers do not use the shared connection. Otherwise the leader would apply the limits of readers to it.
+    // Writes of readers do not use the shared connection. Otherwise the leader would apply the limits of
+    // readers to it.
     let Some(Special::SmallWrite(has_small_response)) =
         rpc.special.filter(|_| !context.caller().is_some_and(Caller::is_reader))
     else {
@@ -44,14 +45,14 @@ pub async fn recognize(
         return Ok((Request::from_parts(head, Body::new(Full::new(data.clone()))), true));
     }
     let all = stream::iter(first.map(Ok)).chain(BodyStream::new(rest));
-    // Drops empty frames, with which some clients end a request. A forwarded one would lose its end-of-stream flag, and
-    // HTTP/2 closes a connection after 100 such frames.
+    // Drops empty frames, with which some clients end a request. A forwarded one would lose its end-of-stream
+    // flag, and HTTP/2 closes a connection after 100 such frames.
     let all = all.try_filter(|frame| ready(!frame.data_ref().is_some_and(Bytes::is_empty)));
     Ok((Request::from_parts(head, Body::new(StreamBody::new(all))), false))
 }
 
-/// Sends a small write, and returns the leader's whole response. The call to the leader goes on if its client gives up,
-/// because the leader closes a connection on which many calls are cancelled.
+/// Sends a small write, and returns the leader's whole response. The call to the leader goes on if its client
+/// gives up, because the leader closes a connection on which many calls are cancelled.
 pub async fn send(
     channel: &ForwardChannel,
     request: Request<Body>,

@@ -1,4 +1,5 @@
-//! etcd's API while this group does not own the keys of other programs: before a switch has moved them, and after a hand-back.
+//! etcd's API while this group does not own the keys of other programs: before a switch has moved them, and
+//! after a hand-back.
 
 use futures::{StreamExt, stream};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -16,8 +17,8 @@ use super::call::Call;
 use super::rpcs::Rpc;
 use crate::etcd::errors;
 
-/// The client URL of the member of tikv/pd that must serve a call. `None` if this group serves it. Call it in other phases than
-/// [`Phase::Serving`].
+/// The client URL of the member of tikv/pd that must serve a call. `None` if this group serves it. Call it in
+/// other phases than [`Phase::Serving`].
 ///
 /// # Errors
 /// No etcd can serve the call here, so the client should try another member.
@@ -46,7 +47,8 @@ pub(super) async fn target(call: &Call, rpc: &Rpc, headers: &HeaderMap) -> Resul
     Ok(old.map(|old| old.url().to_owned()))
 }
 
-/// Forwards a call to the old etcd. It ends when the keys move, so that watches and keep-alive streams return to this group.
+/// Forwards a call to the old etcd. It ends when the keys move, so that watches and keep-alive streams return
+/// to this group.
 pub(super) async fn forward(
     call: &Call,
     rpc: &Rpc,
@@ -74,8 +76,8 @@ pub(super) async fn forward(
                 biased;
                 frame = frames.next() => {
                     let frame = frame?;
-                    let goes_on = frame.as_ref().is_ok_and(Frame::is_data);
-                    Some((frame, goes_on.then_some((frames, moved))))
+                    let should_continue = frame.as_ref().is_ok_and(Frame::is_data);
+                    Some((frame, should_continue.then_some((frames, moved))))
                 }
                 () = &mut moved => Some((Err(errors::leader_changed(())), None)),
             }

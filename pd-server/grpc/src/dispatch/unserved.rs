@@ -15,7 +15,8 @@ use super::rpcs::Rpc;
 use super::words::{Local, Never, Normal, Nothing, OpenKeys, Read};
 use crate::etcd::errors;
 
-/// Members call this service at their peer URLs, so a call on the client port is a mistake in the configuration.
+/// Members call this service at their peer URLs, so a call on the client port is a mistake in the
+/// configuration.
 const RAFT_SERVICE: &str = "/raftcore.Raft/";
 const WRONG_URL: &str = "this is a client URL, and members find each other at peer URLs";
 
@@ -30,8 +31,8 @@ impl Api for NotStarted {
     fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
         require_grpc(request)?;
         let status = match request.uri().path() {
-            // Another waiting member quotes this response in its own. If both contained the text, they would grow without
-            // end.
+            // Another waiting member quotes this response in its own. If both contained the text, they would
+            // grow without end.
             path if path.starts_with(RAFT_SERVICE) => Status::unimplemented(WRONG_URL),
             // After "no leader", etcd's client would end its watches instead of resuming them.
             path if errors::apply_to(path) => errors::stopped(),

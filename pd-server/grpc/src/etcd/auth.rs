@@ -1,4 +1,5 @@
-//! `etcdserverpb.Auth`: users, roles and permissions, which `etcdctl user`, `etcdctl role` and `etcdctl auth` manage.
+//! `etcdserverpb.Auth`: users, roles and permissions, which `etcdctl user`, `etcdctl role` and `etcdctl auth`
+//! manage.
 
 use std::future::ready;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! `etcdserverpb.Cluster`. Members also serve it at their peer URLs, so [`pd_member::ClusterService`] does the work.
+//! `etcdserverpb.Cluster`. Members also serve it at their peer URLs, so [`pd_member::ClusterService`] does
+//! the work.
 
 use pd_front::Policy;
 use proto::etcdserverpb as wire;

@@ -1,5 +1,5 @@
-//! `v3lockpb.Lock` and `v3electionpb.Election`. Both put their clients into a [`Queue`], whose head holds the lock or is
-//! elected for as long as its lease lasts.
+//! `v3lockpb.Lock` and `v3electionpb.Election`. Both put their clients into a [`Queue`], whose head holds the
+//! lock or is elected for as long as its lease lasts.
 
 use std::sync::Arc;
 

@@ -20,8 +20,8 @@ pub const COMPACTED: &str = "etcdserver: mvcc: required revision has been compac
 const OTHER_CLUSTER: &str = "etcdserver: a group that has stores or was recovered cannot get another cluster ID; use a new \
                              group, or start one from a snapshot with `pd-ctl snapshot restore`";
 
-/// Whether a call must fail with one of these errors during a start or a failover. TiCDC exits on any other text. The
-/// calls for members and maintenance are left out, because people read their errors.
+/// Whether a call must fail with one of these errors during a start or a failover. TiCDC exits on any other
+/// text. The calls for members and maintenance are left out, because people read their errors.
 pub fn apply_to(path: &str) -> bool {
     let starts_with_any = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
     starts_with_any(&["/etcdserverpb.", "/v3electionpb.", "/v3lockpb."])

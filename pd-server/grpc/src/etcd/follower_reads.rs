@@ -1,9 +1,10 @@
-//! Lets a follower serve linearizable reads from its own state. After a read has arrived, the follower asks the leader for
-//! its newest revision, waits until it has applied it, and reads at exactly that revision. It must not show a later one,
-//! because a leader of an older version may not have applied that yet, and would serve the next read with older data.
+//! Lets a follower serve linearizable reads from its own state. After a read has arrived, the follower asks
+//! the leader for its newest revision, waits until it has applied it, and reads at exactly that revision. It
+//! must not show a later one, because a leader of an older version may not have applied that yet, and would
+//! serve the next read with older data.
 //!
-//! All reads that wait share one request to the leader. If anything fails, the read is forwarded like other calls. This
-//! includes a leader of an older version, which does not know the request.
+//! All reads that wait share one request to the leader. If anything fails, the read is forwarded like other
+//! calls. This includes a leader of an older version, which does not know the request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,8 @@ const WAITING_MAX: usize = 16_384;
 const RESPONSE_MAX: Duration = Duration::from_millis(500);
 /// Longest time for connecting to the leader. Its addresses share this time, so that each of them is tried.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
-/// Longest wait until this member has applied the leader's revision. A member that lags more forwards its reads.
+/// Longest wait until this member has applied the leader's revision. A member that lags more forwards its
+/// reads.
 const APPLIED_WITHIN: Duration = Duration::from_millis(200);
 
 /// The revision at which a follower serves a call. It is an extension of the request.
@@ -67,7 +69,8 @@ impl FollowerReads {
         }
         // Boxed, so that other calls need no memory for it.
         let revision = Box::pin(self.ask()).await.ok()?;
-        // The call was admitted before. If users have changed up to this revision, the leader must check it again.
+        // The call was admitted before. If users have changed up to this revision, the leader must check it
+        // again.
         let is_admitted = call.services().access.has_read_users()
             && call.caller().is_some_and(|caller| !caller.is_outdated());
         is_admitted.then_some(ReadRevision(revision))
@@ -116,7 +119,8 @@ struct LeaderConnection {
 }
 
 impl ReadRevisionClient {
-    /// A read that arrives during a request waits for the next one, because the response may be older than the read.
+    /// A read that arrives during a request waits for the next one, because the response may be older than
+    /// the read.
     async fn serve(mut self, mut waiting: mpsc::Receiver<WaitingRead>) {
         let mut reads = Vec::new();
         while waiting.recv_many(&mut reads, WAITING_MAX).await > 0 {

@@ -26,7 +26,8 @@ use crate::dispatch::rpcs::{RpcResult, Rpcs, Special};
 use crate::dispatch::words::{Admin, Always, KeyChanges, Keys, Leader, LeaderOrLocal, Never, Normal};
 use crate::ranges;
 
-/// Maximum number of operations of a small transaction in both branches. Each adds a few bytes to the response.
+/// Maximum number of operations of a small transaction in both branches. Each adds a few bytes to the
+/// response.
 const SMALL_TXN_OPERATIONS_MAX: usize = 64;
 /// How often a physical compaction checks whether the old versions are gone.
 const COMPACTION_PAUSE: Duration = Duration::from_millis(50);
@@ -134,7 +135,8 @@ async fn execute<A: Message>(
     txn.check().map_err(errors::of_txn)?;
     check_txn(call, &txn)?;
     let execute = |session: Arc<LeaderSession>| async move {
-        // The memory is reserved before anything is written. Otherwise an applied write could be reported as rejected.
+        // The memory is reserved before anything is written. Otherwise an applied write could be reported as
+        // rejected.
         let returned = txn.returned();
         let memory = match returned.is_empty() {
             true => None,

@@ -1,7 +1,7 @@
-//! Tells whether this member still gets the changes of a leader, for watches that require one. It is not enough that
-//! Raft names a leader, because a Raft thread that hangs keeps its last status, and a state machine can hang on its own.
-//! Heartbeats are not enough either, because a leader also sends them to a follower that it cannot hear, or that
-//! waits for a snapshot.
+//! Tells whether this member still gets the changes of a leader, for watches that require one. It is not
+//! enough that Raft names a leader, because a Raft thread that hangs keeps its last status, and a state
+//! machine can hang on its own. Heartbeats are not enough either, because a leader also sends them to a
+//! follower that it cannot hear, or that waits for a snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;

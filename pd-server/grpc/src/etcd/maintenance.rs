@@ -1,4 +1,5 @@
-//! `etcdserverpb.Maintenance`: the state of the member that is asked, snapshots of it, and transfers of the leadership.
+//! `etcdserverpb.Maintenance`: the state of the member that is asked, snapshots of it, and transfers of the
+//! leadership.
 
 use futures::stream;
 use pd_kv::PD_GROUP;

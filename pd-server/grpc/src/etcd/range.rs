@@ -14,8 +14,8 @@ use crate::dispatch::call::Call;
 use crate::dispatch::rpcs::RpcResult;
 use crate::ranges::{self, CarriesKeys, FoundRange, RangeQuery, signed};
 
-/// How long a read waits for a revision that this member has not applied yet. The client may know it from another
-/// member.
+/// How long a read waits for a revision that this member has not applied yet. The client may know it from
+/// another member.
 const REVISION_WAIT: Duration = Duration::from_secs(1);
 
 /// How the keys of a response are selected and sorted.
@@ -28,7 +28,8 @@ pub struct RangeOptions {
     created: (i64, i64),
 }
 
-/// Waits for a moment until this member has the revision that a client asks for. If it does not come, the read rejects it.
+/// Waits for a moment until this member has the revision that a client asks for. If it does not come, the
+/// read rejects it.
 pub async fn wait_for_revision(pd: &Pd, asked: &RangeRequest) {
     if let Some(revision) = ranges::revision(asked.revision) {
         let mut announced = pd.kv.announced();
@@ -116,7 +117,8 @@ impl RangeOptions {
         has_more
     }
 
-    /// The response to a read within a transaction, which has returned all keys of the range unless they are in order.
+    /// The response to a read within a transaction, which has returned all keys of the range unless they are
+    /// in order.
     pub fn response(&self, asked: &RangeRequest, mut found: RangeResult) -> RangeResponse {
         if !self.is_everything_in_order() {
             found.kvs.retain(|kv| self.has(kv));

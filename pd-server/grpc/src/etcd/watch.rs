@@ -1,5 +1,5 @@
-//! `etcdserverpb.Watch`: many watches on one stream. Each member serves them from the state that it has applied, so they
-//! go on while the leader changes.
+//! `etcdserverpb.Watch`: many watches on one stream. Each member serves them from the state that it has
+//! applied, so they go on while the leader changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::pending;
@@ -35,7 +35,8 @@ use crate::watches::{self, EventReader, WatchPermit};
 const FRAGMENT_BYTES_MAX: usize = 3 << 19;
 /// Interval at which a watch without events learns the revision, if it asks for that. This is etcd's default.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10 * 60);
-/// Interval of the checks whether all watches have got their events, after a client has asked for their progress.
+/// Interval of the checks whether all watches have got their events, after a client has asked for their
+/// progress.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(50);
 /// Metadata of clients that require a leader.
 const HAS_LEADER: &str = "hasleader";
@@ -87,8 +88,8 @@ struct WatchStream {
     /// The client has asked for the progress of all watches, and has no response yet.
     progress_asked: bool,
     open: BTreeMap<i64, OpenWatch>,
-    /// IDs of watches that have ended because of a compaction. As in etcd, an ID stays in use until the client cancels the
-    /// watch. The smallest ones are forgotten above [`WATCHES_PER_CALL_MAX`].
+    /// IDs of watches that have ended because of a compaction. As in etcd, an ID stays in use until the
+    /// client cancels the watch. The smallest ones are forgotten above [`WATCHES_PER_CALL_MAX`].
     compacted_ids: BTreeSet<i64>,
     next_id: i64,
     /// Each watch waits here for events. None is read before the client has taken the former responses.
@@ -104,16 +105,17 @@ struct OpenWatch {
     /// Without events since the last report of the progress.
     is_quiet: bool,
     position: WatchPosition,
-    /// The revision at which the client would resume: the start of the watch, or the one after its last events.
+    /// The revision at which the client would resume: the start of the watch, or the one after its last
+    /// events.
     resumes_at: Revision,
     cancelled: CancellationToken,
     _permit: WatchPermit,
 }
 
 impl OpenWatch {
-    /// Whether an announced revision may be reported as progress. A client resumes after it, so it would miss events if
-    /// the watch had unread ones, and repeat events if it is further already. That happens at a member that lags, and
-    /// because watches can read a revision before it is announced.
+    /// Whether an announced revision may be reported as progress. A client resumes after it, so it would miss
+    /// events if the watch had unread ones, and repeat events if it is further already. That happens at a
+    /// member that lags, and because watches can read a revision before it is announced.
     fn is_at(&self, revision: Revision) -> bool {
         self.position.has_returned(revision) && revision.next() >= self.resumes_at
     }
@@ -345,7 +347,8 @@ impl WatchStream {
         });
     }
 
-    /// The newest revision whose events all watches have returned. `None` while one of them is behind it or ahead of it.
+    /// The newest revision whose events all watches have returned. `None` while one of them is behind it or
+    /// ahead of it.
     fn delivered_to_all(&self) -> Option<Revision> {
         let revision = self.pd.kv.announced().borrow().revision;
         self.open.values().all(|open| open.is_at(revision)).then_some(revision)

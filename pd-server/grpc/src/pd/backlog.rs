@@ -27,7 +27,8 @@ impl Backlog {
         }
     }
 
-    /// Call it when the owner is busy. From now on, a newer heartbeat replaces the older one of the same Region.
+    /// Call it when the owner is busy. From now on, a newer heartbeat replaces the older one of the same
+    /// Region.
     pub fn keep_newest(&mut self) {
         if self.index_by_region.is_empty() {
             let reports = std::mem::take(&mut self.reports);

@@ -45,7 +45,8 @@ async fn is_bootstrapped(
     Ok(wire::IsBootstrappedResponse { bootstrapped: session.cluster().is_ok(), ..Default::default() })
 }
 
-/// The record of the cluster. As in tikv/pd, its number of replicas is that of the bootstrap, not the configured one.
+/// The record of the cluster. As in tikv/pd, its number of replicas is that of the bootstrap, not the
+/// configured one.
 async fn get_cluster_config(
     session: Arc<LeaderSession>,
     _: wire::GetClusterConfigRequest,

@@ -1,5 +1,5 @@
-//! Bucket reports. Buckets are parts of Regions, and PD keeps them for clients that ask for a Region with its buckets. The
-//! planner splits hot Regions between them.
+//! Bucket reports. Buckets are parts of Regions, and PD keeps them for clients that ask for a Region with its
+//! buckets. The planner splits hot Regions between them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,7 +22,8 @@ pub fn register(rpcs: &mut Rpcs) {
     rpcs.client_stream(method::ReportBuckets, Policy::new(Store, NamedLeader, Never, Normal), serve);
 }
 
-/// Reads reports until the store closes its side. The call then ends with the status "EOF", which stores expect.
+/// Reads reports until the store closes its side. The call then ends with the status "EOF", which stores
+/// expect.
 async fn serve(
     call: Call,
     request: Request<Streaming<wire::ReportBucketsRequest>>,

@@ -1,5 +1,6 @@
-//! Responses with long lists, which are written directly in protobuf's format. Building prost's messages first would cost
-//! several allocations for each item, and prost computes the length of a nested message again on each level.
+//! Responses with long lists, which are written directly in protobuf's format. Building prost's messages
+//! first would cost several allocations for each item, and prost computes the length of a nested message
+//! again on each level.
 
 use std::marker::PhantomData;
 
@@ -169,7 +170,8 @@ fn put_peer(out: &mut Vec<u8>, field: u8, peer: &Peer) -> std::ops::Range<usize>
     })
 }
 
-/// Appends a message of less than 128 bytes, whose length therefore takes one byte. Returns where its content is.
+/// Appends a message of less than 128 bytes, whose length therefore takes one byte. Returns where its content
+/// is.
 fn put_short_message(
     out: &mut Vec<u8>,
     field: u8,
@@ -226,7 +228,8 @@ mod tests {
     use super::super::conversions::region_to_wire;
     use super::*;
 
-    /// Region `n` has numbers of `n + 1` bits and keys of `3 * n` bytes, so lengths and varints of all sizes occur.
+    /// Region `n` has numbers of `n + 1` bits and keys of `3 * n` bytes, so lengths and varints of all sizes
+    /// occur.
     fn report(n: u8) -> RegionReport {
         let roles = [PeerRole::Voter, PeerRole::Learner, PeerRole::IncomingVoter, PeerRole::DemotingVoter];
         let (number, key) = (1_u64 << n, |n: u8| Bytes::from(vec![n; 3 * usize::from(n % 64)]));

@@ -1,5 +1,5 @@
-//! Garbage collection as clients from v9 on control it, and the older calls for single keyspaces. Errors are in the
-//! header, except for the older calls.
+//! Garbage collection as clients from v9 on control it, and the older calls for single keyspaces. Errors are
+//! in the header, except for the older calls.
 
 use std::sync::Arc;
 
@@ -52,8 +52,8 @@ async fn get_gc_state(
     Ok(wire::GetGcStateResponse { header: None, gc_state, global_gc_barriers })
 }
 
-/// The safe points and barriers of all enabled keyspaces. The unified state comes first. Keyspaces that use it are
-/// listed by their ID only.
+/// The safe points and barriers of all enabled keyspaces. The unified state comes first. Keyspaces that use
+/// it are listed by their ID only.
 async fn get_all_keyspaces_gc_states(
     session: Arc<LeaderSession>,
     request: wire::GetAllKeyspacesGcStatesRequest,

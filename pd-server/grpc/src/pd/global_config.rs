@@ -201,8 +201,8 @@ fn item(kind: EventType, kv: &KeyValue, payload: bytes::Bytes) -> wire::GlobalCo
     wire::GlobalConfigItem { kind: kind.into(), name, payload, ..Default::default() }
 }
 
-/// The path that a request reads or writes. It is `/global/config/` by default, and must otherwise be below one of
-/// `roots`.
+/// The path that a request reads or writes. It is `/global/config/` by default, and must otherwise be below
+/// one of `roots`.
 fn path(asked: &str, roots: &[&str]) -> Result<String, Status> {
     if asked.is_empty() {
         return Ok(format!("{GLOBAL_CONFIG}/"));

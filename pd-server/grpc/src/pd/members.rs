@@ -22,9 +22,9 @@ pub fn register(rpcs: &mut Rpcs) {
     rpcs.unary(method::IsSnapshotRecovering, Policy::new(Read, Local, Never, Normal), is_snapshot_recovering);
 }
 
-/// Returns the members, and the leader if it can give out timestamps now. Without such a leader, the call waits for
-/// one, up to [`pd_member::leadership::NAME_LEADER_WAIT`]. Nothing is cached, because clients have only a few retries and
-/// would waste them on an outdated leader.
+/// Returns the members, and the leader if it can give out timestamps now. Without such a leader, the call
+/// waits for one, up to [`pd_member::leadership::NAME_LEADER_WAIT`]. Nothing is cached, because clients have
+/// only a few retries and would waste them on an outdated leader.
 async fn get_members(call: Call, _: Request<pdpb::GetMembersRequest>) -> RpcResult<pdpb::GetMembersResponse> {
     let pd = call.pd();
     let successors = successors(pd);
@@ -47,8 +47,8 @@ async fn get_members(call: Call, _: Request<pdpb::GetMembersRequest>) -> RpcResu
     )
 }
 
-/// The members of the tikv/pd that has got the cluster back. Those that this group has replaced in place are left out, because
-/// clients would only get this response from them again.
+/// The members of the tikv/pd that has got the cluster back. Those that this group has replaced in place are
+/// left out, because clients would only get this response from them again.
 fn successors(pd: &Pd) -> Vec<pdpb::Member> {
     let Phase::HandedBack(record) = pd.kv.phase() else { return Vec::new() };
     let own: Vec<String> = pd.members.list().into_iter().flat_map(|member| member.client_urls).collect();
@@ -93,8 +93,8 @@ pub fn cluster_id(pd: &Pd) -> Result<u64, Status> {
     }
 }
 
-/// Converts a member for clients. It has only fields that stay the same as long as the membership does, so that responses
-/// are equal byte by byte. Stores reconnect if a response differs.
+/// Converts a member for clients. It has only fields that stay the same as long as the membership does, so
+/// that responses are equal byte by byte. Stores reconnect if a response differs.
 fn member_to_wire(member: &Member) -> pdpb::Member {
     pdpb::Member {
         name: member.name.clone(),

@@ -1,5 +1,5 @@
-//! The streams of Region heartbeats, one per store. This is the hot path. Heartbeats are decoded into compact values
-//! and sent to the cluster owner in batches. Commands and errors go back on the same stream.
+//! The streams of Region heartbeats, one per store. This is the hot path. Heartbeats are decoded into compact
+//! values and sent to the cluster owner in batches. Commands and errors go back on the same stream.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,15 +29,15 @@ use crate::dispatch::words::{NamedLeader, Never, Normal, Store};
 
 /// Interval of empty messages on a quiet stream, which show both sides that it is alive.
 const KEEPALIVE: Duration = Duration::from_secs(60);
-/// Interval at which a stream registers for its store again. If a store has two streams, the one that is alive wins in
-/// this way.
+/// Interval at which a stream registers for its store again. If a store has two streams, the one that is
+/// alive wins in this way.
 const REBIND: Duration = Duration::from_secs(60);
 /// How long a stream that ends waits until its last heartbeats are processed.
 const FINISH_LIMIT: Duration = Duration::from_secs(1);
 /// After this many heartbeats in a row, a stream lets other requests go first.
 const BURST: usize = 8;
-/// No Region reaches this version or `conf_ver`, which takes a change per millisecond for 30 years. Once accepted, such an epoch
-/// would make all true reports for its keys stale.
+/// No Region reaches this version or `conf_ver`, which takes a change per millisecond for 30 years. Once
+/// accepted, such an epoch would make all true reports for its keys stale.
 const EPOCH_MAX: u64 = 1 << 40;
 
 type Heartbeat = Undecoded<RegionHeartbeatRequest>;
@@ -118,7 +118,8 @@ impl HeartbeatReader {
 
     async fn read(&mut self, messages: &mut Streaming<Heartbeat>) -> StreamEnd {
         loop {
-            // Wait for a heartbeat. If some are already waiting for the owner, also wait for room in its queue.
+            // Wait for a heartbeat. If some are already waiting for the owner, also wait for room in its
+            // queue.
             let first = if self.backlog.is_empty() {
                 self.next(messages).await
             } else {
@@ -136,8 +137,8 @@ impl HeartbeatReader {
             };
             let (mut next, mut taken, now) = (first, 0, Instant::now());
             let ended: StreamEnd = loop {
-                // If the store closed its side, it expects the status "EOF". If the connection broke, nobody receives
-                // the status.
+                // If the store closed its side, it expects the status "EOF". If the connection broke, nobody
+                // receives the status.
                 let Some(Ok(undecoded)) = next else { break Err(Status::unknown("EOF").into()) };
                 let mut message = RegionHeartbeatRequest::default();
                 if let Err(error) = undecoded.merge_into(&mut message) {
@@ -171,8 +172,9 @@ impl HeartbeatReader {
         }
     }
 
-    /// Waits for the next heartbeat. If all Regions of a store are idle, the first one comes only after a minute. So that
-    /// the store gets commands before, its store heartbeats on the same connection also register the stream.
+    /// Waits for the next heartbeat. If all Regions of a store are idle, the first one comes only after a
+    /// minute. So that the store gets commands before, its store heartbeats on the same connection also
+    /// register the stream.
     async fn next(&mut self, messages: &mut Streaming<Heartbeat>) -> Option<Result<Heartbeat, Status>> {
         if self.bound.is_none() {
             let store = tokio::select! {
@@ -181,7 +183,8 @@ impl HeartbeatReader {
                 store = self.connection.store() => store,
             };
             if let Ok(cluster) = self.session.cluster() {
-                // The first heartbeat registers the stream again, because only then it is certain whose stream this is.
+                // The first heartbeat registers the stream again, because only then it is certain whose
+                // stream this is.
                 self.bound = Some((store, Instant::now()));
                 let outbox = self.outbox.clone();
                 cluster.notify(Ask::StreamBound { store, outbox, is_certain: false }).await;
@@ -226,8 +229,8 @@ impl HeartbeatReader {
         self.outbox.send(StoreMessage::Refused { leader, reason }).await;
     }
 
-    /// Sends the last batch. Waits until the owner has processed it, so that its errors are sent before the stream
-    /// ends.
+    /// Sends the last batch. Waits until the owner has processed it, so that its errors are sent before the
+    /// stream ends.
     async fn finish(&mut self) {
         let Ok(cluster) = self.session.cluster() else { return };
         let (handled, done) = oneshot::channel();
@@ -244,8 +247,8 @@ impl HeartbeatReader {
         HeartbeatBatch { outbox: self.outbox.clone(), reports: self.backlog.take(), handled }
     }
 
-    /// Sends the batch to the owner if there is room. Otherwise keeps it, and newer heartbeats then replace older ones
-    /// of the same Region.
+    /// Sends the batch to the owner if there is room. Otherwise keeps it, and newer heartbeats then replace
+    /// older ones of the same Region.
     fn forward_backlog(&mut self) {
         if self.backlog.is_empty() {
             return;
@@ -260,8 +263,8 @@ impl HeartbeatReader {
     }
 }
 
-/// Whether heartbeats of this store are accepted. An unknown store ends the stream, and those of a removed store are
-/// ignored.
+/// Whether heartbeats of this store are accepted. An unknown store ends the stream, and those of a removed
+/// store are ignored.
 fn knows(cluster: &Cluster, store: u64) -> Result<bool, Status> {
     match cluster.stores().table.get(&store) {
         Some(record) => Ok(record.meta.node_state() != NodeState::Removed),
@@ -349,7 +352,8 @@ impl CommandSender {
                     self.ended = None;
                     self.end = Some(end.unwrap_or(Ok(())));
                 }
-                // If all senders are gone, this branch is disabled, and the end of the receiving side follows.
+                // If all senders are gone, this branch is disabled, and the end of the receiving side
+                // follows.
                 Some(message) = self.messages.recv() => {
                     self.keepalive = Instant::now() + KEEPALIVE;
                     return Some((Ok(conversions::message_to_wire(cluster_id, message)), self));

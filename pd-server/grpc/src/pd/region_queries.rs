@@ -34,8 +34,8 @@ use crate::dispatch::words::{NamedLeader, Never, Normal, Read};
 const RANGES_MAX: usize = 65_536;
 /// Maximum number of keys and IDs per message of the stream. Each may add a Region to the response.
 const QUERIES_MAX: usize = 65_536;
-/// Number of lookups after which a message lets other calls of the thread run. There are few, because timestamps wait
-/// meanwhile.
+/// Number of lookups after which a message lets other calls of the thread run. There are few, because
+/// timestamps wait meanwhile.
 const LOOKUPS_IN_A_ROW: usize = 256;
 
 #[rustfmt::skip]
@@ -44,8 +44,8 @@ pub fn register(rpcs: &mut Rpcs) {
     rpcs.unary(Encoded::method(&method::BatchScanRegions), Policy::new(Read, NamedLeader, Never, Normal), batch_scan_regions).with(Special::RegionLookup);
 }
 
-/// Responds to each message with the Regions that it asks for, in the order of the messages, until the client closes the
-/// stream or this member loses leadership.
+/// Responds to each message with the Regions that it asks for, in the order of the messages, until the client
+/// closes the stream or this member loses leadership.
 async fn query_region(
     call: Call,
     request: Request<Streaming<wire::QueryRegionRequest>>,
@@ -73,8 +73,8 @@ impl QueryStream {
             }
         });
         let response = response.await.unwrap_or_else(|lost| Err(lost.into())).transpose()?;
-        let goes_on = response.is_ok().then_some(self);
-        Some((response, goes_on))
+        let should_continue = response.is_ok().then_some(self);
+        Some((response, should_continue))
     }
 
     async fn respond(
@@ -125,7 +125,8 @@ async fn query(
     cluster: &Cluster,
     request: wire::QueryRegionRequest,
 ) -> wire::QueryRegionResponse {
-    // `reported` has the Regions that sent heartbeats. `routes` also has the bootstrapped one until it sends its first.
+    // `reported` has the Regions that sent heartbeats. `routes` also has the bootstrapped one until it sends
+    // its first.
     let (routes, reported) = (cluster.regions(), cluster.regions().reported());
     let asked = request.keys.len() + request.prev_keys.len() + request.ids.len();
     let mut found =
@@ -134,9 +135,9 @@ async fn query(
     let mut looked_up = 0;
     let mut key_id_map = Vec::with_capacity(request.keys.len());
     for key in preloaded(reported, &request.keys) {
-        // Right after a split, the index may know only one half. For a key in the other half, it returns the Region as
-        // it was before the split, under the same ID. If the response already has the smaller Region with this ID, the
-        // key is not in it.
+        // Right after a split, the index may know only one half. For a key in the other half, it returns the
+        // Region as it was before the split, under the same ID. If the response already has the smaller
+        // Region with this ID, the key is not in it.
         let id = reported.region_ref(key, |region| {
             if holds(found.add_from_index(region), key) { region.id().0 } else { 0 }
         });
@@ -177,8 +178,8 @@ struct FoundRegions<'a> {
 }
 
 impl FoundRegions<'_> {
-    /// Adds a Region directly from the index. Copying everything that is known about it would cost as much again as the
-    /// lookup.
+    /// Adds a Region directly from the index. Copying everything that is known about it would cost as much
+    /// again as the lookup.
     fn add_from_index(&mut self, region: &RegionRef<'_>) -> &wire::RegionResponse {
         let id = region.id();
         let (session, need_buckets) = (self.session, self.need_buckets);
@@ -245,8 +246,8 @@ async fn batch_scan_regions(
     look_up(&call, response_bytes(request.get_ref().limit), request, scan_ranges).await
 }
 
-/// Returns the Regions of several ranges, which must be sorted and must not overlap. A Region that covers parts of two
-/// ranges comes only once.
+/// Returns the Regions of several ranges, which must be sorted and must not overlap. A Region that covers
+/// parts of two ranges comes only once.
 async fn scan_ranges(
     known: RegionSource,
     request: wire::BatchScanRegionsRequest,
@@ -324,8 +325,8 @@ fn check_ranges(ranges: &[wire::KeyRange]) -> PdResult<()> {
     Ok(())
 }
 
-/// The first key of a range that no Region covers. If the limit ended the scan (`complete` is false), the rest of the
-/// range does not count.
+/// The first key of a range that no Region covers. If the limit ended the scan (`complete` is false), the
+/// rest of the range does not count.
 fn hole(found: impl Iterator<Item = KeyRange>, range: &wire::KeyRange, complete: bool) -> Option<Bytes> {
     let mut covered = range.start_key.clone();
     for keys in found {

@@ -1,4 +1,5 @@
-//! Lookups of Regions. They read the published index directly, without a lock and without asking the cluster owner.
+//! Lookups of Regions. They read the published index directly, without a lock and without asking the cluster
+//! owner.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -59,7 +60,8 @@ impl RegionSource {
         }
     }
 
-    /// The buckets that the Region's leader last reported, if the caller wants them. Only PD's leader has them.
+    /// The buckets that the Region's leader last reported, if the caller wants them. Only PD's leader has
+    /// them.
     pub fn buckets(&self, region: RegionId, wanted: bool) -> Option<metapb::Buckets> {
         match self {
             Self::Leader(session, _) => region_queries::buckets(session, region, wanted),
@@ -67,8 +69,8 @@ impl RegionSource {
         }
     }
 
-    /// Creates the response. If there is no Region, the leader responds without one. A follower returns an error, so that
-    /// the client asks the leader.
+    /// Creates the response. If there is no Region, the leader responds without one. A follower returns an
+    /// error, so that the client asks the leader.
     fn found(&self, view: Option<RegionView>, need_buckets: bool) -> PdResult<wire::GetRegionResponse> {
         match (view, self) {
             (Some(view), _) => {
@@ -91,8 +93,8 @@ impl RegionSource {
     }
 }
 
-/// Runs a lookup whose response has about `bytes` bytes. If the client allows it, a follower serves it too, as long as its
-/// Regions are up to date.
+/// Runs a lookup whose response has about `bytes` bytes. If the client allows it, a follower serves it too,
+/// as long as its Regions are up to date.
 pub async fn look_up<Q, A, F>(
     call: &Call,
     bytes: usize,
@@ -128,7 +130,8 @@ async fn get_region(
     call: Call,
     request: Request<wire::GetRegionRequest>,
 ) -> RpcResult<wire::GetRegionResponse> {
-    // A leader that still reads its Regions after a start looks into their file. If the key is not there, the call waits.
+    // A leader that still reads its Regions after a start looks into their file. If the key is not there, the
+    // call waits.
     let regions = &call.pd().regions;
     if regions.is_reading()
         && let Some(view) =
@@ -213,14 +216,14 @@ pub async fn pause(steps: &mut usize, per_turn: usize) {
     }
 }
 
-/// Maximum number of Regions that a scan reads, for the limit in the request. It can be one more than a response holds,
-/// so that [`check_length`] notices a range that is too large.
+/// Maximum number of Regions that a scan reads, for the limit in the request. It can be one more than a
+/// response holds, so that [`check_length`] notices a range that is too large.
 pub fn limit(asked: i32) -> usize {
     usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX).min(SCAN_MAX + 1)
 }
 
-/// Rejects a scan that has found too many Regions. TiDB and BR scan without a limit and assume that the response is
-/// complete, so they would silently miss the rest of a truncated one.
+/// Rejects a scan that has found too many Regions. TiDB and BR scan without a limit and assume that the
+/// response is complete, so they would silently miss the rest of a truncated one.
 pub fn check_length(found: usize) -> PdResult<()> {
     if found > SCAN_MAX {
         return Err(PdError::unknown(format!(

@@ -7,8 +7,8 @@ use proto::replication_modepb::{
 };
 use scheduler::DrState;
 
-/// The current mode with its state. While a leader does not know the state yet, it is left out, and stores keep the one
-/// that they have.
+/// The current mode with its state. While a leader does not know the state yet, it is left out, and stores
+/// keep the one that they have.
 pub fn replication_status(cluster: &Cluster) -> Option<ReplicationStatus> {
     let Some(status) = cluster.dr_status() else {
         return (!cluster.is_dr_auto_sync()).then(ReplicationStatus::default);

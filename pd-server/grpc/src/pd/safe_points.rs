@@ -1,4 +1,5 @@
-//! GC safe points, as all clients up to v8.5 use them. Stores poll them, and services and GC workers move them.
+//! GC safe points, as all clients up to v8.5 use them. Stores poll them, and services and GC workers move
+//! them.
 
 use std::sync::Arc;
 

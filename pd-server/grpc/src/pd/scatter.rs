@@ -38,8 +38,8 @@ async fn scatter_region(
     let regions = if is_single { vec![request.region_id] } else { request.regions_id };
     let retries = if is_single { 0 } else { request.retry_limit };
     let scattered = scatter(&cluster, regions, &request.group, retries, request.skip_store_limit).await?;
-    // As in tikv/pd, an error about the only Region fails the call, but only if the caller can do something about it.
-    // TiDB repeats the call for a Region that is not known yet.
+    // As in tikv/pd, an error about the only Region fails the call, but only if the caller can do something
+    // about it. TiDB repeats the call for a Region that is not known yet.
     if let (1, [(region, refusal)]) = (scattered.requested, scattered.failed.as_slice()) {
         match (is_single, refusal) {
             (true, Refusal::UnknownRegion(_)) => {
@@ -89,8 +89,8 @@ async fn scatter(
     Ok(scattered)
 }
 
-/// The running operator of a Region, or the last one that ended in the last ten minutes. Clients ask until the operator
-/// that they wait for no longer runs.
+/// The running operator of a Region, or the last one that ended in the last ten minutes. Clients ask until
+/// the operator that they wait for no longer runs.
 async fn get_operator(
     session: Arc<LeaderSession>,
     request: wire::GetOperatorRequest,
@@ -136,7 +136,8 @@ fn status(status: &OperatorStatus) -> wire::OperatorStatus {
     }
 }
 
-/// Splits Regions at keys. Rejected splits are repeated for up to 1 min, whatever the retry limit of the request is.
+/// Splits Regions at keys. Rejected splits are repeated for up to 1 min, whatever the retry limit of the
+/// request is.
 async fn split_regions(
     session: Arc<LeaderSession>,
     request: wire::SplitRegionsRequest,

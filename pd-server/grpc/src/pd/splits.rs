@@ -71,9 +71,9 @@ async fn ask_batch_split(
     Ok(wire::AskBatchSplitResponse { header: None, ids: ids.collect() })
 }
 
-/// Allocates one ID per new Region, and one for each of its peers. The number of peers is that of the Region in the
-/// request. The Region's leader may have added a peer that PD does not know yet, and would reject another number of
-/// IDs. For a request without peers, the number that PD knows is used.
+/// Allocates one ID per new Region, and one for each of its peers. The number of peers is that of the Region
+/// in the request. The Region's leader may have added a peer that PD does not know yet, and would reject
+/// another number of IDs. For a request without peers, the number that PD knows is used.
 async fn grant(
     session: &LeaderSession,
     cluster: &Cluster,
@@ -155,8 +155,8 @@ async fn report_batch_split(
     Ok(wire::ReportBatchSplitResponse::default())
 }
 
-/// Checks that there are at least two Regions and that each starts where the previous one ends. The Region that kept
-/// its ID is the last one. So the first in the list may also be the left neighbor of all others.
+/// Checks that there are at least two Regions and that each starts where the previous one ends. The Region
+/// that kept its ID is the last one. So the first in the list may also be the left neighbor of all others.
 fn check_pieces(regions: &[metapb::Region]) -> Result<(), &'static str> {
     if regions.len() <= 1 {
         return Err("invalid split region");

@@ -27,7 +27,8 @@ pub fn register(rpcs: &mut Rpcs) {
     rpcs.unary(method::StoreHeartbeat, Policy::new(Store, NamedLeader, Never, Normal), store_heartbeat).with(Special::RecoveryReport);
 }
 
-/// Returns a store with its last heartbeat. The error for an unknown store contains "not found", which stores look for.
+/// Returns a store with its last heartbeat. The error for an unknown store contains "not found", which stores
+/// look for.
 async fn get_store(
     session: Arc<LeaderSession>,
     request: wire::GetStoreRequest,

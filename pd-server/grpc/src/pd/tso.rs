@@ -1,7 +1,8 @@
 //! The timestamp stream. It sends exactly one reply per request, in the order of the requests.
 //!
-//! One task handles both directions of a stream. It receives all requests that have arrived, serves them together, and
-//! then looks for more. If the client does not read its replies, the server stops reading its requests.
+//! One task handles both directions of a stream. It receives all requests that have arrived, serves them
+//! together, and then looks for more. If the client does not read its replies, the server stops reading its
+//! requests.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -21,8 +22,8 @@ use crate::dispatch::header;
 use crate::dispatch::poll_on_wake::PollOnWake;
 use crate::dispatch::rpcs::RpcResult;
 
-/// Maximum number of requests that are received from a stream at a time. It is large enough to make a round cheap, and
-/// small enough that the first request does not wait long.
+/// Maximum number of requests that are received from a stream at a time. It is large enough to make a round
+/// cheap, and small enough that the first request does not wait long.
 const BATCH_MAX: usize = 512;
 
 /// The messages of a service that has a timestamp stream.
@@ -89,8 +90,8 @@ fn responses<M: TsoMessages>(
     };
     let responses = stream::unfold(Some(state), |state| async move {
         let mut state = state?;
-        let (responses, goes_on) = state.responses().await;
-        Some((stream::iter(responses), goes_on.then_some(state)))
+        let (responses, should_continue) = state.responses().await;
+        Some((stream::iter(responses), should_continue.then_some(state)))
     });
     Box::pin(responses.flatten())
 }

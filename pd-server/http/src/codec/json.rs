@@ -1,5 +1,5 @@
-//! Responses in the form that tools for tikv/pd expect: JSON with an indent of two spaces and a newline at the end.
-//! Errors are JSON strings.
+//! Responses in the form that tools for tikv/pd expect: JSON with an indent of two spaces and a newline at
+//! the end. Errors are JSON strings.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! Reads JSON from request bodies with the decoder in [`api::json`], and limits the memory that a body can occupy.
+//! Reads JSON from request bodies with the decoder in [`api::json`], and limits the memory that a body can
+//! occupy.
 
 pub use api::json::field;
 use pd_kv::state::compute_in_place;
@@ -8,7 +9,8 @@ use serde::de::DeserializeOwned;
 /// Estimated memory for a parsed object, and for any other value, in bytes.
 const OBJECT_BYTES: usize = 256;
 const VALUE_BYTES: usize = 32;
-/// Most memory for a large parsed body, as a multiple of its size. The requests of TiDB have a factor of 2 to 6.
+/// Most memory for a large parsed body, as a multiple of its size. The requests of TiDB have a factor of 2 to
+/// 6.
 const GROWTH_MAX: usize = 10;
 
 /// Why a body is rejected.
@@ -49,7 +51,8 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Malformed> {
     })
 }
 
-/// Rejects a body that would need far more memory when it is parsed. For example, each `{}` in a list becomes a whole rule.
+/// Rejects a body that would need far more memory when it is parsed. For example, each `{}` in a list becomes
+/// a whole rule.
 fn check_growth(body: &[u8]) -> Result<(), Malformed> {
     let parsed_bytes = |byte: &u8| match byte {
         b'{' => OBJECT_BYTES,

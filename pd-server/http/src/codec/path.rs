@@ -1,5 +1,5 @@
-//! Extracts parts of a path for handlers. Invalid UTF-8 becomes replacement characters, so that a route rejects it with
-//! its own text, like any other unknown ID or name.
+//! Extracts parts of a path for handlers. Invalid UTF-8 becomes replacement characters, so that a route
+//! rejects it with its own text, like any other unknown ID or name.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Reads query strings and numbers. Keys can contain any bytes. Errors have the texts of tikv/pd, because tools compare them.
+//! Reads query strings and numbers. Keys can contain any bytes. Errors have the texts of tikv/pd, because
+//! tools compare them.
 
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -26,8 +27,8 @@ impl Query {
         self.get(name).is_some()
     }
 
-    /// True for `?name`, `?name=1` and `?name=true`, in any case. Any other value is an error, because it might mean
-    /// the opposite.
+    /// True for `?name`, `?name=1` and `?name=true`, in any case. Any other value is an error, because it
+    /// might mean the opposite.
     pub fn flag(&self, name: &str) -> Result<bool, String> {
         let given = self.text(name);
         match self.get(name) {
@@ -122,7 +123,8 @@ pub fn id(text: &str) -> Result<u64, String> {
     text.parse().map_err(|error| number_error("ParseUint", text, &error))
 }
 
-/// Reads an ID or a count from a JSON body. tikv/pd reads these as floating-point numbers, so tools may send `3.0`.
+/// Reads an ID or a count from a JSON body. tikv/pd reads these as floating-point numbers, so tools may send
+/// `3.0`.
 pub fn whole_number(value: &Value) -> Option<u64> {
     let float = || value.as_f64().filter(|f| f.fract() == 0.0 && (0.0..9.0e15).contains(f)).map(|f| f as u64);
     value.as_u64().or_else(float)

@@ -13,7 +13,8 @@ pub fn size(bytes: u64) -> String {
     let divisor = 1_u128 << (10 * unit);
     let decimals = 3 - (u128::from(bytes) / divisor).max(1).ilog10();
     let scale = 10_u128.pow(decimals);
-    // Whole numbers, because printing a float with a given precision is slow. A tie goes to the even digit, as in Go.
+    // Whole numbers, because printing a float with a given precision is slow. A tie goes to the even digit,
+    // as in Go.
     let exact = u128::from(bytes) * scale;
     let digits = exact / divisor;
     let digits = digits + u128::from(2 * (exact % divisor) + digits % 2 > divisor);

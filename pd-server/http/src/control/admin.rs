@@ -1,4 +1,5 @@
-//! The log level of this process, numbers that tools raise when they restore a backup, and the undo of a wrong heartbeat.
+//! The log level of this process, numbers that tools raise when they restore a backup, and the undo of a
+//! wrong heartbeat.
 
 use axum::extract::Path;
 use bytes::Bytes;
@@ -23,7 +24,8 @@ pub fn routes() -> Vec<Route> {
         Route::post("/pd/api/v1/admin/log", Operate, Local, set_log_level).label("SetLogLevel"),
         Route::post("/pd/api/v1/admin/reset-ts", Admin, Leader, reset_ts).label("ResetTS"),
         Route::post("/pd/api/v1/admin/base-alloc-id", Admin, Leader, raise_ids).label("recoverAllocID"),
-        Route::delete("/pd/api/v1/admin/cache/region/{id}", Operate, Leader, doubt_region).label("DeleteRegionCache"),
+        Route::delete("/pd/api/v1/admin/cache/region/{id}", Operate, Leader, doubt_region)
+            .label("DeleteRegionCache"),
     ]
 }
 
@@ -38,14 +40,20 @@ async fn set_log_level(body: Bytes) -> HttpResult {
     Ok(json::ok(&"The log level is updated."))
 }
 
-/// Undoes a heartbeat whose epoch or term was too high. Unlike in tikv/pd, clients keep their route until a store replaces it.
+/// Undoes a heartbeat whose epoch or term was too high. Unlike in tikv/pd, clients keep their route until a
+/// store replaces it.
 async fn doubt_region(session: Session, Path(region): Path<String>) -> HttpResult {
     let region = query::id(&region).map(RegionId).map_err(json::bad_request)?;
-    session.bootstrapped()?.plan(move |planner, _| planner.doubt_region(region)).await.map_err(|_| not_leader())?;
+    session
+        .bootstrapped()?
+        .plan(move |planner, _| planner.doubt_region(region))
+        .await
+        .map_err(|_| not_leader())?;
     Ok(json::ok(&"The region is removed from server cache."))
 }
 
-/// Moves timestamps forward. A tool that restores a backup does this, so that new timestamps are above the restored ones.
+/// Moves timestamps forward. A tool that restores a backup does this, so that new timestamps are above the
+/// restored ones.
 async fn reset_ts(session: Session, body: Bytes) -> HttpResult {
     let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let ts = json_body::field(&input, "tso").and_then(Value::as_str).and_then(|ts| query::id(ts).ok());
@@ -62,7 +70,8 @@ async fn reset_ts(session: Session, body: Bytes) -> HttpResult {
     }
 }
 
-/// Raises the last ID for a tool that restores a backup with the IDs of its stores and Regions. All later IDs are above it.
+/// Raises the last ID for a tool that restores a backup with the IDs of its stores and Regions. All later IDs
+/// are above it.
 async fn raise_ids(session: Session, body: Bytes) -> HttpResult {
     let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let Some(text) = json_body::field(&input, "id").and_then(Value::as_str).filter(|text| !text.is_empty())

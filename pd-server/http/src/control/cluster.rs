@@ -20,7 +20,8 @@ use crate::codec::query::Query;
 use crate::codec::{json, query, units};
 use crate::routing::{Route, Session, not_leader};
 
-/// Start of the process in seconds since 1970. This is the time when the routes were created, which is close enough.
+/// Start of the process in seconds since 1970. This is the time when the routes were created, which is close
+/// enough.
 static STARTED_S: LazyLock<i64> = LazyLock::new(|| wall_clock::now_ns() / 1_000_000_000);
 /// The text that tikv/pd prints for a missing time.
 const NEVER: &str = "0001-01-01T00:00:00Z";
@@ -65,7 +66,8 @@ struct ClusterView {
     max_peer_count: u64,
 }
 
-/// The cluster ID and the configured number of replicas. It is also available before the cluster is bootstrapped.
+/// The cluster ID and the configured number of replicas. It is also available before the cluster is
+/// bootstrapped.
 async fn cluster(session: Session) -> HttpResult {
     Ok(json::ok(&ClusterView {
         id: session.cluster_id,
@@ -182,7 +184,8 @@ struct MinResolvedTsView {
     stores_min_resolved_ts: Option<serde_json::Map<String, serde_json::Value>>,
 }
 
-/// The smallest resolved timestamp of the cluster. With `scope`, that of all stores (`cluster`) or of some (`1,2`).
+/// The smallest resolved timestamp of the cluster. With `scope`, that of all stores (`cluster`) or of some
+/// (`1,2`).
 async fn min_resolved(session: Session, query: Query) -> HttpResult {
     let cluster = session.bootstrapped()?;
     let scope = query.text("scope");

@@ -127,7 +127,8 @@ async fn change(session: Session, query: Query, headers: HeaderMap, body: Bytes)
     }
     // The log level belongs to this process and is not replicated. It changes after everything else.
     let (levels, others): (Vec<_>, Vec<_>) = items.iter().partition(|(name, _)| is_log(name));
-    // The settings of the resource controller have a record of their own, so they are checked before anything is written.
+    // The settings of the resource controller have a record of their own, so they are checked before anything
+    // is written.
     let (mut controller, mut replicated) = (Map::new(), Vec::new());
     for (name, value) in others {
         if let Some(setting) = controller_setting(name) {

@@ -126,8 +126,8 @@ async fn limit_call(
     limit(&middleware, &session, target, &asked, "gRPC limiter is updated.").await
 }
 
-/// The name under which a gRPC call is limited, or `None` if it is not served. As in tikv/pd, the calls of the service
-/// `pdpb.PD` can be given without it.
+/// The name under which a gRPC call is limited, or `None` if it is not served. As in tikv/pd, the calls of
+/// the service `pdpb.PD` can be given without it.
 fn call_name(grpc: &dyn Api, label: &str) -> Option<String> {
     let path = if label.starts_with('/') { label.to_owned() } else { format!("/pdpb.PD/{label}") };
     let mut probe = Request::post(path).header(CONTENT_TYPE, "application/grpc").body(Body::empty()).ok()?;

@@ -28,8 +28,8 @@ impl Directory {
         Arc::new(Self { path, seen: Mutex::default() })
     }
 
-    /// Bytes in the directory. `None` until they are measured. Never waits: it returns the last result, and starts a new
-    /// measurement if that is older than a minute. Call it within a runtime.
+    /// Bytes in the directory. `None` until they are measured. Never waits: it returns the last result, and
+    /// starts a new measurement if that is older than a minute. Call it within a runtime.
     pub fn bytes(self: &Arc<Self>) -> Option<u64> {
         let mut seen = self.seen.lock();
         if seen.begun.is_none_or(|begun| begun.elapsed() >= APART) {
@@ -46,8 +46,8 @@ impl Directory {
     }
 }
 
-/// Bytes of all files below `directory`. Files that disappear meanwhile do not count, because logs are truncated at any
-/// time.
+/// Bytes of all files below `directory`. Files that disappear meanwhile do not count, because logs are
+/// truncated at any time.
 fn size(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     let mut directories = vec![directory.to_owned()];

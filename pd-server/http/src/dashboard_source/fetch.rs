@@ -1,5 +1,5 @@
-//! Asks other members, at their client addresses, for data that only they have. Requests have limits on time and size. A member
-//! that does not respond counts as unknown, and nobody waits for it.
+//! Asks other members, at their client addresses, for data that only they have. Requests have limits on time
+//! and size. A member that does not respond counts as unknown, and nobody waits for it.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Members as rows of the page. Each member reports its own row. For a member that does not respond, the last row is
-//! shown with its age.
+//! Members as rows of the page. Each member reports its own row. For a member that does not respond, the last
+//! row is shown with its age.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -88,7 +88,8 @@ impl Others {
         // The other clock was read between these two times, so their middle is the best estimate.
         let middle_ms = before_ms.midpoint(after_ms);
         let offset = row.clock_ms.map(|theirs| signed(theirs).saturating_sub(signed(middle_ms)));
-        // The ID, name and URLs come from our own list of members, not from the program that responds at the address.
+        // The ID, name and URLs come from our own list of members, not from the program that responds at the
+        // address.
         let known = unknown(member);
         let row = MemberRow {
             id: known.id,
@@ -125,7 +126,8 @@ pub fn list(
     as_of_ms: u64,
 ) -> MemberList {
     let state = app.pd.leadership.state();
-    // The leader knows best when it started to lead. Without its response, the time that this member saw is used.
+    // The leader knows best when it started to lead. Without its response, the time that this member saw is
+    // used.
     let reported = view.filter(|view| state.leader.as_ref().is_some_and(|leader| leader.name == view.from));
     let leads_since_ms = reported.and_then(|view| view.leads_since_ms).or_else(|| kept.leaders.since_ms());
     MemberList {

@@ -67,7 +67,8 @@ impl Meter {
         if readings.back().is_none_or(|last| now.at.duration_since(last.at) >= APART) {
             readings.push_back(now.clone());
         }
-        // One reading that is older than the longest time span stays, so that there is always one for comparison.
+        // One reading that is older than the longest time span stays, so that there is always one for
+        // comparison.
         while readings.get(1).is_some_and(|second| now.at.duration_since(second.at) >= SYNC_SPAN) {
             readings.pop_front();
         }

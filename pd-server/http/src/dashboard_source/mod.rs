@@ -1,7 +1,8 @@
 //! The data source of the web page. It reads what the owners of the data publish.
 //!
-//! Everything here runs on the dashboard's own thread. The planner's owner gets one question at a time ([`view`]).
-//! While that question waits, no other is sent, so the page never adds load to an owner that is behind.
+//! Everything here runs on the dashboard's own thread. The planner's owner gets one question at a time
+//! ([`view`]). While that question waits, no other is sent, so the page never adds load to an owner that is
+//! behind.
 
 mod directory;
 mod fetch;
@@ -40,8 +41,9 @@ use view::Viewer;
 
 use crate::routing::{Lane, Route, RouteEndpoint};
 
-/// A request panics if its query has `panic=<value of this variable>`. Tests use this to show that a panic ends only
-/// that request. Release builds ignore the variable. A debug build that finds it logs a warning at its start.
+/// A request panics if its query has `panic=<value of this variable>`. Tests use this to show that a panic
+/// ends only that request. Release builds ignore the variable. A debug build that finds it logs a warning at
+/// its start.
 const PANIC_WORD: &str = "PD_TEST_DASHBOARD_PANIC";
 
 /// The web page, and the API routes that the dashboard serves from its snapshots. All of them only read.

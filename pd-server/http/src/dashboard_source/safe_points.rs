@@ -16,8 +16,8 @@ const DISK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Most services and transactions in the list. Newer ones are left out.
 const NEEDS_MAX: usize = 20;
 
-/// Reads what this member has applied, without keyspaces that collect their own garbage. The list is empty if the disk
-/// does not respond in time, or if a record is broken, which the health status reports.
+/// Reads what this member has applied, without keyspaces that collect their own garbage. The list is empty if
+/// the disk does not respond in time, or if a record is broken, which the health status reports.
 pub async fn read(app: &AppState) -> Vec<SafePoint> {
     let read = |kv: &Kv| Ok(kv.cluster_id().and_then(|id| GcScope::Unified.read(kv, &Keys::new(id)).ok()));
     let state = app.pd.kv.read_for_display(DISK_TIMEOUT, read).await.ok().flatten();

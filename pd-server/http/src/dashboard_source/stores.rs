@@ -9,8 +9,8 @@ use super::view::PlannerView;
 pub fn row(record: &StoreRecord, planned: &PlannerView) -> Option<StoreRow> {
     let (meta, stats) = (&record.meta, record.stats.as_ref());
     let known = planned.stores.get(&meta.id)?;
-    // Before a store's first heartbeat to this leader, only some of its Regions may be known, so no numbers are shown.
-    // If the store is disconnected or down, nobody waits for it, and the known numbers are shown.
+    // Before a store's first heartbeat to this leader, only some of its Regions may be known, so no numbers
+    // are shown. If the store is disconnected or down, nobody waits for it, and the known numbers are shown.
     let surveyed = &known.surveyed;
     let is_known = surveyed.has_reported || surveyed.status.health.problem().is_some();
     let summary = Some(&known.summary).filter(|_| is_known);
@@ -51,8 +51,8 @@ pub fn is_up(row: &StoreRow) -> bool {
     row.state == StoreState::Up && row.liveness == Liveness::Connected
 }
 
-/// Used bytes of the disk, including files of other programs. Alarms and the planner use this number. The store's own
-/// data may be only a small part of it.
+/// Used bytes of the disk, including files of other programs. Alarms and the planner use this number. The
+/// store's own data may be only a small part of it.
 pub fn disk_used(row: &StoreRow) -> Option<u64> {
     Some(row.capacity_bytes?.saturating_sub(row.available_bytes?))
 }

@@ -1,5 +1,5 @@
-//! The leader's view for the page: figures, stores and operators. It uses published data and one question to the
-//! planner.
+//! The leader's view for the page: figures, stores and operators. It uses published data and one question to
+//! the planner.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,8 @@ struct ClusterSnapshot {
 }
 
 impl Viewer {
-    /// The view of this member. `None` if it does not lead, or if the planner's owner does not respond in time.
+    /// The view of this member. `None` if it does not lead, or if the planner's owner does not respond in
+    /// time.
     pub async fn view(&self, app: &AppState, meter: &Meter, depth: Depth) -> Option<View> {
         let session = app.sessions.current()?;
         session.confirm_now(()).ok()?;

@@ -1,6 +1,6 @@
-//! etcd's JSON gateway. It translates a request into the gRPC call that it stands for, and the result back into JSON. In
-//! between, the server treats it as that call, so roles, limits, forwarding and the audit log have no rules of their own
-//! for the gateway.
+//! etcd's JSON gateway. It translates a request into the gRPC call that it stands for, and the result back
+//! into JSON. In between, the server treats it as that call, so roles, limits, forwarding and the audit log
+//! have no rules of their own for the gateway.
 
 mod request;
 mod response;
@@ -72,7 +72,8 @@ impl Gateway {
         Self { grpc, translator: Arc::default() }
     }
 
-    /// Gives a request the path and the headers of its call. The body stays unread until the call is admitted.
+    /// Gives a request the path and the headers of its call. The body stays unread until the call is
+    /// admitted.
     ///
     /// # Errors
     /// The response for a request from a web page, or for a path or method that is not served.
@@ -120,8 +121,9 @@ impl Default for Translator {
 }
 
 impl Translator {
-    /// Runs the translation of an input of this size. Large ones leave the async threads, which also serve timestamps, and
-    /// run one at a time, because their trees of values take many times the memory of the input.
+    /// Runs the translation of an input of this size. Large ones leave the async threads, which also serve
+    /// timestamps, and run one at a time, because their trees of values take many times the memory of the
+    /// input.
     async fn run<T>(&self, bytes: usize, work: impl FnOnce() -> T) -> T {
         if bytes <= INLINE_BYTES_MAX {
             return work();

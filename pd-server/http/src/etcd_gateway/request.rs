@@ -1,19 +1,20 @@
 //! Reads the JSON form of a request as etcd's gateway does.
 //!
-//! `prost-reflect` converts the values, one field at a time. For a whole message, it would either reject unknown fields,
-//! which etcd ignores, or ignore a misspelled enum value, which would change the meaning of a comparison.
+//! `prost-reflect` converts the values, one field at a time. For a whole message, it would either reject
+//! unknown fields, which etcd ignores, or ignore a misspelled enum value, which would change the meaning of a
+//! comparison.
 
 use bytes::{BufMut, Bytes};
 use prost::Message;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 use serde_json::{Deserializer, Value as Json};
 
-/// Most messages in a request. The largest valid transaction has about 2,000. Encoding takes time for each message at each
-/// level of nesting above it.
+/// Most messages in a request. The largest valid transaction has about 2,000. Encoding takes time for each
+/// message at each level of nesting above it.
 const MESSAGES_MAX: usize = 8_192;
 
-/// Returns the body of the gRPC call, or the reason why the JSON is invalid. A reason quotes no value, because it is
-/// logged, and the value may be a password.
+/// Returns the body of the gRPC call, or the reason why the JSON is invalid. A reason quotes no value,
+/// because it is logged, and the value may be a password.
 pub fn encode(kind: &MessageDescriptor, body: &[u8]) -> Result<Bytes, String> {
     // As in etcd, an empty body is an empty message, and anything after the first value is ignored.
     let json = Deserializer::from_slice(body).into_iter::<Json>().next().unwrap_or(Ok(Json::Null));

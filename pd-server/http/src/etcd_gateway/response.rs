@@ -1,7 +1,7 @@
 //! Writes the result of a call in the JSON form of etcd's gateway.
 //!
-//! A range can have gigabytes of keys, so a message is translated field by field while the client reads it. A field
-//! is buffered as a whole, and can have 8 MiB if it is a range in a transaction.
+//! A range can have gigabytes of keys, so a message is translated field by field while the client reads it. A
+//! field is buffered as a whole, and can have 8 MiB if it is a range in a transaction.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use tonic::{Code, Status};
 
 use super::Translator;
 
-/// The maximum number of bytes of a message that are translated in one step, so that other tasks of the thread do not
-/// wait for long.
+/// The maximum number of bytes of a message that are translated in one step, so that other tasks of the
+/// thread do not wait for long.
 const STEP_BYTES: usize = 16 << 10;
-/// The maximum number of bytes of fields longer than a step, in all responses together. A field counts until its JSON
-/// has been sent.
+/// The maximum number of bytes of fields longer than a step, in all responses together. A field counts until
+/// its JSON has been sent.
 pub const LARGE_FIELDS_BYTES_MAX: usize = 32 << 20;
 /// gRPC sends a compression flag and the length before a message.
 const PREFIX_BYTES: usize = 5;
@@ -52,8 +52,8 @@ pub fn of_status(status: &Status) -> Response<Body> {
     with_json(http_status, Body::from(error.to_string()))
 }
 
-/// The response for the body of a successful call. If the call fails midway, the connection closes before the JSON is
-/// complete.
+/// The response for the body of a successful call. If the call fails midway, the connection closes before the
+/// JSON is complete.
 pub(super) fn of_message(translator: Arc<Translator>, kind: MessageDescriptor, body: Body) -> Response<Body> {
     let translation =
         Translation { translator, body, unread: Bytes::new(), writer: Some(JsonWriter::new(kind)) };
@@ -76,7 +76,8 @@ struct Translation {
     writer: Option<JsonWriter>,
 }
 
-/// A part of the JSON. It keeps its source, whose memory counts for the limits of unread responses until it is dropped.
+/// A part of the JSON. It keeps its source, whose memory counts for the limits of unread responses until it
+/// is dropped.
 struct JsonPart {
     json: String,
     _source: Bytes,
@@ -208,7 +209,8 @@ impl JsonWriter {
     }
 }
 
-/// The length of the first field in `bytes`, once its start is there. etcd's messages have no fields of a fixed width.
+/// The length of the first field in `bytes`, once its start is there. etcd's messages have no fields of a
+/// fixed width.
 fn field_length(bytes: &[u8]) -> Option<usize> {
     let mut rest = bytes;
     let (key, value) = (decode_varint(&mut rest).ok()?, decode_varint(&mut rest).ok()?);

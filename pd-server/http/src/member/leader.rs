@@ -47,15 +47,16 @@ async fn leader(State(pd): State<Arc<Pd>>) -> Response<Body> {
     }
 }
 
-/// Responds once leadership is transferred. A leader without other members keeps it, which is no error, as in tikv/pd.
+/// Responds once leadership is transferred. A leader without other members keeps it, which is no error, as in
+/// tikv/pd.
 async fn resign(State(membership): State<Membership>) -> Response<Body> {
     let done = match membership.transfer(None).await {
         Err(TransferError::NoTransferee) => Ok(membership.members().own().id),
         done => done,
     };
     match done {
-        // Without `nothing_done`, because that mark lets the caller repeat the request at the next leader. That leader
-        // would then resign, although the request meant the former one.
+        // Without `nothing_done`, because that mark lets the caller repeat the request at the next leader.
+        // That leader would then resign, although the request meant the former one.
         Err(TransferError::NotLeader(_)) => not_leader(),
         done => respond(done, "The resign command is submitted."),
     }

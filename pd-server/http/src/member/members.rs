@@ -12,7 +12,7 @@ use pd_front::RequestContext;
 use pd_front::Responder::{Leader, LeaderOrLocal};
 use pd_member::migration::Progress;
 use pd_member::pd::Pd;
-use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, answers};
+use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, responds};
 use serde::Serialize;
 
 use crate::HttpResult;
@@ -48,8 +48,8 @@ struct MemberHealthView {
     reason: Option<&'static str>,
 }
 
-/// The health of each member, which the leader knows from Raft. A member that clients cannot reach is unhealthy. Without a
-/// leader, this member is unhealthy, and asks the others whether they run.
+/// The health of each member, which the leader knows from Raft. A member that clients cannot reach is
+/// unhealthy. Without a leader, this member is unhealthy, and asks the others whether they run.
 async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let (members, config) = (&pd.members, &pd.config);
     let switch = &pd.migration.progress().await;
@@ -57,9 +57,10 @@ async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let check = |MemberState { member, healthy, index, wrong_url, .. }| async move {
         let reason = (member.id == members.own().id && !has_leader).then_some("it runs, but has no leader");
         let health = match healthy {
-            // A new leader counts silence from its election, so only a known index shows that a member has responded.
+            // A new leader counts silence from its election, so only a known index shows that a member has
+            // responded.
             Some(healthy) => healthy && index.is_some() && reason.is_none() && wrong_url.is_none(),
-            None => answers(&config.tls, &member.client_urls, PING_LIMIT).await,
+            None => responds(&config.tls, &member.client_urls, PING_LIMIT).await,
         };
         MemberHealthView {
             member_id: switch.listed_id(&member),
@@ -72,8 +73,8 @@ async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
     json::ok(&future::join_all(listed(members, switch).into_iter().map(check)).await)
 }
 
-/// Includes the members of tikv/pd that a switch in place has not replaced yet. Kubernetes operators would take them for failed if
-/// they were not listed.
+/// Includes the members of tikv/pd that a switch in place has not replaced yet. Kubernetes operators would
+/// take them for failed if they were not listed.
 fn listed(members: &Members, switch: &Progress) -> Vec<MemberState> {
     let unreplaced = switch.unreplaced.iter().cloned().map(|old| Member {
         name: old.name,
@@ -208,7 +209,8 @@ async fn forget(pd: &Pd, name: &str, shown: &str) -> HttpResult {
     }
 }
 
-/// Sets the priority of a member as leader: `{"leader-priority": 3}`. Other properties are ignored, as in tikv/pd.
+/// Sets the priority of a member as leader: `{"leader-priority": 3}`. Other properties are ignored, as in
+/// tikv/pd.
 async fn set_property(
     context: RequestContext,
     State(members): State<Members>,

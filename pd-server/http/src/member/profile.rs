@@ -1,4 +1,5 @@
-//! A CPU profile of this member, as TiDB Dashboard, ng-monitoring and `go tool pprof` request it from a Go program.
+//! A CPU profile of this member, as TiDB Dashboard, ng-monitoring and `go tool pprof` request it from a Go
+//! program.
 
 use std::io::Write;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};

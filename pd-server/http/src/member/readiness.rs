@@ -28,7 +28,8 @@ const LEADER_CHECK: [&str; 3] = ["leader", "etcd-linearizable-read", "linearizab
 const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 const ALIVE: &str = "[+]process ok\n";
 
-/// The API of a member that has not joined its group yet. It is alive, but not ready, and says what it waits for.
+/// The API of a member that has not joined its group yet. It is alive, but not ready, and says what it waits
+/// for.
 pub struct BeforeStart(pub Waiting);
 
 impl Api for BeforeStart {
@@ -67,7 +68,8 @@ pub fn routes() -> Vec<Route> {
 
 async fn ping() {}
 
-/// tiup restarts the next member once this succeeds, because tikv/pd serves no HTTP before it has found its quorum.
+/// tiup restarts the next member once this succeeds, because tikv/pd serves no HTTP before it has found its
+/// quorum.
 async fn started(State(pd): State<Arc<Pd>>) -> HttpResult {
     check_started(&pd).await?;
     Ok(json::empty())
@@ -165,7 +167,8 @@ struct ReadinessView<'a> {
     reason: &'a str,
 }
 
-/// The same in the form of etcd, which tikv/pd embeds. With `serializable=true`, a member is healthy without a leader.
+/// The same in the form of etcd, which tikv/pd embeds. With `serializable=true`, a member is healthy without
+/// a leader.
 async fn health(
     State(members): State<Members>,
     State(leadership): State<Leadership>,

@@ -1,4 +1,5 @@
-//! Metrics that need a visit to every Region. Scrapes share the result for a while, and heartbeats pay nothing for it.
+//! Metrics that need a visit to every Region. Scrapes share the result for a while, and heartbeats pay
+//! nothing for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ const FRESH: Duration = Duration::from_secs(10);
 const REST: u32 = 50;
 /// Counts are kept for at most this long. A long count may only have waited for its turn.
 const OLD: Duration = Duration::from_secs(60);
-/// Longest wait of a scrape for new counts. Prometheus gives up after 10 s, and would then lose all other metrics too.
+/// Longest wait of a scrape for new counts. Prometheus gives up after 10 s, and would then lose all other
+/// metrics too.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -69,7 +71,8 @@ impl Census {
         self.last.lock().clone().filter(|counts| counts.term == term)
     }
 
-    /// Runs `count` unless the counts are fresh. It continues if the caller gives up, so that a later scrape gets its result.
+    /// Runs `count` unless the counts are fresh. It continues if the caller gives up, so that a later scrape
+    /// gets its result.
     async fn refresh(
         &self,
         term: Term,

@@ -1,5 +1,5 @@
-//! Metrics of the health checks and of the cluster. They use data that the cluster's owner publishes, and do not ask
-//! it.
+//! Metrics of the health checks and of the cluster. They use data that the cluster's owner publishes, and do
+//! not ask it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +16,9 @@ use scheduler::{DrState, StoreHealth};
 
 use super::planned::PlannerMetrics;
 
-/// Writes the count of each health check. Each member exports its own view and does not ask the leader, so this works
-/// without a leader, too. `ONE_MEMBERS_VIEW` is left out, because Prometheus also scrapes the leader.
+/// Writes the count of each health check. Each member exports its own view and does not ask the leader, so
+/// this works without a leader, too. `ONE_MEMBERS_VIEW` is left out, because Prometheus also scrapes the
+/// leader.
 pub async fn write_health(out: &mut Families, monitor: &Arc<HealthMonitor>) {
     let health = monitor.health().await;
     let help = "Count of each health check, as this member sees it. 0: no problem.";
@@ -120,8 +121,8 @@ const STATES: [&str; 8] = [
     "storage_capacity",
     "storage_size",
 ];
-/// States that depend on the last heartbeat. For a store in service, one of them is 1. All are 0 while a new leader
-/// still waits for the store's first heartbeat.
+/// States that depend on the last heartbeat. For a store in service, one of them is 1. All are 0 while a new
+/// leader still waits for the store's first heartbeat.
 const HEARTBEAT_STATES: [&str; 4] =
     ["store_up_count", "store_disconnected_count", "store_unhealth_count", "store_down_count"];
 
@@ -137,9 +138,9 @@ const fn heartbeat_state(health: StoreHealth) -> Option<&'static str> {
 
 fn write_states(out: &mut Families, cluster: &Cluster, planned: Option<&PlannerMetrics>) {
     let stores = cluster.stores();
-    // The keys are state, engine and store ID, as in tikv/pd. Grafana dashboards sum these numbers, and a sum without
-    // any sample is empty instead of 0. So each store has a number for each state, and a cluster without stores has
-    // zeros without an ID.
+    // The keys are state, engine and store ID, as in tikv/pd. Grafana dashboards sum these numbers, and a sum
+    // without any sample is empty instead of 0. So each store has a number for each state, and a cluster
+    // without stores has zeros without an ID.
     let mut numbers: BTreeMap<(&str, &str, u64), f64> = BTreeMap::new();
     if stores.table.is_empty() {
         numbers.extend(STATES.iter().chain(&HEARTBEAT_STATES).map(|state| ((*state, "tikv", 0), 0.0)));

@@ -1,5 +1,6 @@
-//! Histograms of the traffic in Region heartbeats. Dashboards show their rates, but counting each heartbeat would slow it
-//! down. So each Region counts once per second instead, and the rate of a bucket is its number of Regions.
+//! Histograms of the traffic in Region heartbeats. Dashboards show their rates, but counting each heartbeat
+//! would slow it down. So each Region counts once per second instead, and the rate of a bucket is its number
+//! of Regions.
 
 use std::time::{Duration, Instant};
 

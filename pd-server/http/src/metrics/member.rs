@@ -1,4 +1,5 @@
-//! Metrics that each member exports about itself: leadership, Raft, lease, timestamps, writes and the process.
+//! Metrics that each member exports about itself: leadership, Raft, lease, timestamps, writes and the
+//! process.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use raft_core::{BootTime, Counters};
 
 /// The purpose of the lease, as Grafana dashboards name it.
 const PURPOSE: (&str, &str) = ("purpose", "leader election");
-/// Time limit for reads from the disk. A scrape goes on without them: metrics are needed most while a disk hangs.
+/// Time limit for reads from the disk. A scrape goes on without them: metrics are needed most while a disk
+/// hangs.
 const DISK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Registers the counters of Raft, timestamps and writes, which are lock-free, and those of the process.

@@ -1,7 +1,8 @@
-//! `GET /metrics`: the counters of this process and the state of its owners, in the text format of Prometheus.
+//! `GET /metrics`: the counters of this process and the state of its owners, in the text format of
+//! Prometheus.
 //!
-//! Each scrape reads the current state. It asks the planner two short questions: one for the health status, and one for
-//! numbers that only the planner has. Only the leader exports stores and Regions.
+//! Each scrape reads the current state. It asks the planner two short questions: one for the health status,
+//! and one for numbers that only the planner has. Only the leader exports stores and Regions.
 
 mod census;
 mod cluster;
@@ -73,7 +74,8 @@ async fn scrape(
     json::with_type(StatusCode::OK, TEXT, Body::from(out.into_text()))
 }
 
-/// The metrics that only the leader exports. A member that loses leadership while it collects them exports none.
+/// The metrics that only the leader exports. A member that loses leadership while it collects them exports
+/// none.
 async fn of_leader(
     session: &Arc<LeaderSession>,
     metrics: &Metrics,

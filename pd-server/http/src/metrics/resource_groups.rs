@@ -20,8 +20,8 @@ const COSTS: [Cost; 6] = [
     }),
 ];
 
-/// Writes the numbers of all groups. Kinds of work on which a group has spent nothing are left out, except for
-/// transactions.
+/// Writes the numbers of all groups. Kinds of work on which a group has spent nothing are left out, except
+/// for transactions.
 pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
     for (name, help, cost) in COSTS {
         let mut family = out.counters(name, help);

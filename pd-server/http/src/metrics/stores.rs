@@ -1,4 +1,5 @@
-//! Metrics of each store for Grafana dashboards: the store's own reports, the planner's counts, and its heartbeats.
+//! Metrics of each store for Grafana dashboards: the store's own reports, the planner's counts, and its
+//! heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;

@@ -1,5 +1,5 @@
-//! Affinity groups: Regions whose voters belong on the same stores. TiDB creates them for tables with the attribute
-//! `AFFINITY`.
+//! Affinity groups: Regions whose voters belong on the same stores. TiDB creates them for tables with the
+//! attribute `AFFINITY`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -264,7 +264,8 @@ fn ranges(given: Vec<RangeBody>) -> Result<Vec<KeyRangeRecord>, String> {
         decoded.map(hex::encode).map_err(|error| format!("a key is not valid base64: {error}"))
     };
     let range = |range: RangeBody| -> Result<KeyRangeRecord, String> {
-        // An empty key leaves that side open. If only one of the fields is missing, it is probably misspelled.
+        // An empty key leaves that side open. If only one of the fields is missing, it is probably
+        // misspelled.
         let lacks_key = range.start_key.is_none() || range.end_key.is_none();
         let (start_key, end_key) = (key(range.start_key)?, key(range.end_key)?);
         if lacks_key && start_key.is_empty() != end_key.is_empty() {

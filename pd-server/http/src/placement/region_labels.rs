@@ -114,8 +114,8 @@ async fn change_rules(session: Session, author: Author, body: Bytes) -> HttpResu
     change(&session, author, true, done, edit).await
 }
 
-/// Deletes a stored rule. The automatic rule of a keyspace is not stored, so it cannot be deleted unless a user has
-/// changed it.
+/// Deletes a stored rule. The automatic rule of a keyspace is not stored, so it cannot be deleted unless a
+/// user has changed it.
 async fn delete_rule(session: Session, Path(id): Path<String>, author: Author) -> HttpResult {
     let edit = move |set: &mut LabelSet, _| {
         if set.delete(&id) { Ok(()) } else { Err(RuleChangeError::NoLabelRule(id.clone())) }

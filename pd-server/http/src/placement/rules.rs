@@ -241,8 +241,8 @@ fn has_role(peer: &Peer, role: &str, leader: PeerId) -> bool {
     }
 }
 
-/// True if the peer fills a place of the rule or will soon. `at` is the index of the rule in the Region's list. During a
-/// joint state, the voters count for the first rule.
+/// True if the peer fills a place of the rule or will soon. `at` is the index of the rule in the Region's
+/// list. During a joint state, the voters count for the first rule.
 fn fills(of: &PeerFit, at: usize) -> bool {
     let is_placed = match of.place {
         Place::Kept | Place::ToReplace(_) | Place::Joining | Place::CatchingUp => true,

@@ -1,4 +1,5 @@
-//! Key ranges whose Regions the planner checks before all others. Tools ask for this after they have changed rules.
+//! Key ranges whose Regions the planner checks before all others. Tools ask for this after they have changed
+//! rules.
 
 use std::fmt::Write;
 

@@ -100,8 +100,8 @@ async fn regions(session: Session, query: Query, kind: LoadKind) -> HttpResult {
     };
     let (mut as_peer, mut as_leader) = (view(|_| true), view(|peer| peer.is_leader));
     if kind == LoadKind::Write {
-        // Every replica stores what is written, and only the leader executes the queries. Stores do not report which
-        // part of their writes belongs to Regions that they lead, so only the hot ones count.
+        // Every replica stores what is written, and only the leader executes the queries. Stores do not
+        // report which part of their writes belongs to Regions that they lead, so only the hot ones count.
         as_peer.values_mut().for_each(|store| store.store_query = ShortNumber(0.0));
         for store in as_leader.values_mut() {
             store.store_bytes = ShortNumber(store.total_flow_bytes as f64);

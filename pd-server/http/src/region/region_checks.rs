@@ -11,7 +11,8 @@ use crate::codec::query::Query;
 use crate::codec::{json, query};
 use crate::routing::{Route, Session, not_found, not_leader};
 
-/// The planner looks for a store for at most this many misplaced Regions per request, because heartbeats wait meanwhile.
+/// The planner looks for a store for at most this many misplaced Regions per request, because heartbeats wait
+/// meanwhile.
 const MISPLACED_MAX: usize = 64;
 
 #[rustfmt::skip]
@@ -35,8 +36,9 @@ async fn check(session: Session, Path(name): Path<String>) -> HttpResult {
     Ok(region_list::select(search, &session.limits().region_passes, usize::MAX, select).await)
 }
 
-/// Returns whether the Regions between two hex keys satisfy their placement rules, which TiDB shows in `SHOW PLACEMENT`.
-/// As in tikv/pd, the health of the replicas does not matter, and `PENDING` means that no store can take a replica.
+/// Returns whether the Regions between two hex keys satisfy their placement rules, which TiDB shows in
+/// `SHOW PLACEMENT`. As in tikv/pd, the health of the replicas does not matter, and `PENDING` means that no
+/// store can take a replica.
 async fn replicated(session: Session, query: Query) -> HttpResult {
     let key = |name: &str| match query.get(name) {
         Some(text) => query::hex_key(text),

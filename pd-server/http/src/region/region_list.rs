@@ -1,5 +1,5 @@
-//! Streams lists of Regions. A part of the index is read once the client has taken the part before, so a list of a
-//! million Regions needs no more memory than one of five thousand. The planner's owner is not asked.
+//! Streams lists of Regions. A part of the index is read once the client has taken the part before, so a list
+//! of a million Regions needs no more memory than one of five thousand. The planner's owner is not asked.
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use crate::codec::json;
 
 /// A range with up to this many Regions is not streamed, and has an exact count.
 const UNSTREAMED_MAX: usize = 512;
-/// A search writes this much, about 4,000 Regions, before it responds. It has to find further Regions twice, because their
-/// count precedes the list.
+/// A search writes this much, about 4,000 Regions, before it responds. It has to find further Regions twice,
+/// because their count precedes the list.
 const WRITTEN_AHEAD_BYTES: usize = 2 << 20;
 /// Bytes of a streamed part: large enough to be efficient, small enough for a socket buffer.
 const PART_BYTES: usize = 64 << 10;
 const END: &[u8] = b"]}";
 
-/// `{"count":N,"regions":[...]}` with at most `limit` selected Regions, in key order. The count of a long list is from
-/// the start of the response and may be outdated.
+/// `{"count":N,"regions":[...]}` with at most `limit` selected Regions, in key order. The count of a long
+/// list is from the start of the response and may be outdated.
 pub async fn select(
     mut search: RegionSearch,
     passes: &Budget,
@@ -109,7 +109,8 @@ fn stream_list(written: Vec<Bytes>, search: RegionSearch, items: Items) -> Respo
     let rest = stream::unfold(Some((search, items)), |listing| async move {
         let (mut search, mut items) = listing?;
         while items.out.len() < PART_BYTES {
-            // A client that reads fast never makes its connection wait, so other tasks would otherwise get no turn.
+            // A client that reads fast never makes its connection wait, so other tasks would otherwise get no
+            // turn.
             tokio::task::yield_now().await;
             items.add_turn(&mut search);
             if items.is_complete(&search) {

@@ -1,5 +1,5 @@
-//! The largest Regions by one measure, and histograms of Regions. Each uses one pass, and only as much memory as its
-//! response.
+//! The largest Regions by one measure, and histograms of Regions. Each uses one pass, and only as much memory
+//! as its response.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};

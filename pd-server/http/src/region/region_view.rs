@@ -1,6 +1,6 @@
-//! Regions in the JSON form that tools for tikv/pd read: compact, with keys in upper-case hex, and roles as number and
-//! name. No value needs escaping, so the text is written directly. With `serde_json`, a list takes twice as long, because it
-//! searches the name of each field for characters to escape.
+//! Regions in the JSON form that tools for tikv/pd read: compact, with keys in upper-case hex, and roles as
+//! number and name. No value needs escaping, so the text is written directly. With `serde_json`, a list takes
+//! twice as long, because it searches the name of each field for characters to escape.
 
 use scheduler::{Peer, PeerId, PeerRole, RegionRef, RegionView};
 

@@ -85,8 +85,8 @@ async fn count(session: Session) -> HttpResult {
     Ok(json::ok(&Count { count: cluster.regions().len(), regions: None }))
 }
 
-/// The `limit` of a scan, or `None` if it is 0 or negative. TiDB asks for all Regions of a table in this way, and does not
-/// continue a list that was cut.
+/// The `limit` of a scan, or `None` if it is 0 or negative. TiDB asks for all Regions of a table in this way,
+/// and does not continue a list that was cut.
 fn scan_limit(query: &Query) -> Result<Option<usize>, String> {
     region_rank::limit(query).map(|limit| (limit > 0).then_some(limit))
 }

@@ -86,8 +86,8 @@ async fn scatter(session: Session, body: Bytes) -> HttpResult {
     Ok(json::ok(&ScatterView { processed_percentage, error: None }))
 }
 
-/// Serves the operator `scatter-regions`. As in tikv/pd, it requires `region_ids` even with a range, ignores a range with
-/// an empty key, and reports a failure in the field `error` of a successful response.
+/// Serves the operator `scatter-regions`. As in tikv/pd, it requires `region_ids` even with a range, ignores
+/// a range with an empty key, and reports a failure in the field `error` of a successful response.
 pub async fn create_operators(session: &Session, body: &[u8]) -> HttpResult {
     let input: ScatterInput =
         json_body::parse(body).map_err(|malformed| json::bad_request(&malformed.text))?;

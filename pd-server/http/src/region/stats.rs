@@ -1,5 +1,5 @@
-//! Sums over the Regions of a key range. This is one pass over the range, unless only the count is requested. Only the traffic
-//! of hot Regions comes from the planner's owner.
+//! Sums over the Regions of a key range. This is one pass over the range, unless only the count is requested.
+//! Only the traffic of hot Regions comes from the planner's owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,8 @@ struct RegionStats {
     traffic: Option<TrafficStats>,
 }
 
-/// What `use_hot` adds for TiDB's `SHOW TABLE ... DISTRIBUTIONS`. Rates are per second, and count only hot Regions.
+/// What `use_hot` adds for TiDB's `SHOW TABLE ... DISTRIBUTIONS`. Rates are per second, and count only hot
+/// Regions.
 #[derive(Serialize)]
 struct TrafficStats {
     store_write_bytes: ByStore<u64>,
@@ -71,8 +72,8 @@ struct StoreShare {
 /// The loads of hot replicas.
 type HotLoads = BTreeMap<(RegionId, StoreId, LoadKind), Load>;
 
-/// Sums from `start_key` to `end_key`. With `count`, only the number of Regions. With `use_hot`, the response also has the
-/// traffic, and lists exactly the stores of `engine`, even those without a replica.
+/// Sums from `start_key` to `end_key`. With `count`, only the number of Regions. With `use_hot`, the response
+/// also has the traffic, and lists exactly the stores of `engine`, even those without a replica.
 async fn regions(session: Session, query: Query) -> HttpResult {
     let (start, end) = match (query.key("start_key"), query.key("end_key")) {
         (Ok(start), Ok(end)) => (start, end),
@@ -115,7 +116,8 @@ async fn hot_loads(cluster: &Cluster) -> Result<HotLoads, CallError> {
     Ok(loads)
 }
 
-/// The engine of each store that is not removed. If `wanted` is `tikv` or `tiflash`, other stores are left out.
+/// The engine of each store that is not removed. If `wanted` is `tikv` or `tiflash`, other stores are left
+/// out.
 fn engines(cluster: &Cluster, wanted: &str) -> BTreeMap<u64, String> {
     let stores = cluster.stores();
     let present = stores.table.iter().filter(|(id, _)| stores.has(**id));

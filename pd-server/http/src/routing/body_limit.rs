@@ -1,6 +1,6 @@
-//! Limits the size and the time of request bodies. A body is read completely before the request is handled, so an
-//! interrupted request changes nothing. A rejected body is still read up to a limit, because a client that is sending
-//! does not see the response.
+//! Limits the size and the time of request bodies. A body is read completely before the request is handled,
+//! so an interrupted request changes nothing. A rejected body is still read up to a limit, because a client
+//! that is sending does not see the response.
 
 use std::time::Duration;
 
@@ -48,8 +48,8 @@ enum BodyError {
     BrokenOff(axum::Error),
 }
 
-/// Returns the request with its complete body, or else the response to send. Clients that may only read never get the
-/// higher limit of `is_large`.
+/// Returns the request with its complete body, or else the response to send. Clients that may only read never
+/// get the higher limit of `is_large`.
 pub async fn read_body(
     mut request: Request,
     limits: &Limits,
@@ -95,8 +95,8 @@ async fn read_body_within(
         }
     };
     let mut rejected = rejection(parts.uri.path(), status, &text);
-    // HTTP/1 would read the rest of the body as the next request, so the connection is closed. HTTP/2 does not have
-    // this problem, nor this header.
+    // HTTP/1 would read the rest of the body as the next request, so the connection is closed. HTTP/2 does
+    // not have this problem, nor this header.
     if parts.version < Version::HTTP_2 {
         rejected.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }

@@ -24,8 +24,8 @@ const CONNECT_MAX: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Marks a forwarded request. The value is the name of the member that forwarded it.
 pub const REDIRECTOR: HeaderName = HeaderName::from_static("pd-redirector");
-/// Marks the error of a member that does not lead. That member has done nothing, so the caller (another member or `pd-ctl`)
-/// can repeat the request elsewhere without carrying it out twice.
+/// Marks the error of a member that does not lead. That member has done nothing, so the caller (another
+/// member or `pd-ctl`) can repeat the request elsewhere without carrying it out twice.
 const NOT_LEADER: HeaderName = HeaderName::from_static("pd-not-leader");
 
 /// Tells the client that its request has had no effect.
@@ -34,7 +34,8 @@ pub fn mark_nothing_done(mut error: Response<Body>) -> Response<Body> {
     error
 }
 
-/// Headers that belong to one connection. They are not forwarded, and neither are headers that `Connection` names.
+/// Headers that belong to one connection. They are not forwarded, and neither are headers that `Connection`
+/// names.
 const HOP_BY_HOP: [HeaderName; 9] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
@@ -75,8 +76,8 @@ impl LeaderConnection {
         None
     }
 
-    /// Sends the request to the leader and streams the response back. If another member becomes leader, the old leader still
-    /// has `late_response_within` to respond.
+    /// Sends the request to the leader and streams the response back. If another member becomes leader, the
+    /// old leader still has `late_response_within` to respond.
     pub async fn send(
         self,
         pd: &Pd,

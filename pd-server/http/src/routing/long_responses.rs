@@ -1,5 +1,5 @@
-//! Limits the number of long responses in progress, because each one uses memory until its client has read it. A client
-//! that reads too slowly loses its connection, so permits become free again.
+//! Limits the number of long responses in progress, because each one uses memory until its client has read
+//! it. A client that reads too slowly loses its connection, so permits become free again.
 
 use axum::body::Body;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
@@ -13,7 +13,8 @@ use crate::codec::json;
 /// When a client should try again, in seconds. A list of a million Regions takes about one second.
 const RETRY_AFTER_S: u16 = 5;
 
-/// Gives a long response a permit, which it holds until it is sent, or replaces it with an error if none is free.
+/// Gives a long response a permit, which it holds until it is sent, or replaces it with an error if none is
+/// free.
 pub fn admit(permits: &Budget, mut response: Response<Body>) -> Response<Body> {
     if !is_long(&response) {
         return response;

@@ -1,5 +1,5 @@
-//! How a request reaches its handler: the table finds its route, the client port admits it by the route's policy, and
-//! the proxy runs the handler on this member or forwards the request to the leader.
+//! How a request reaches its handler: the table finds its route, the client port admits it by the route's
+//! policy, and the proxy runs the handler on this member or forwards the request to the leader.
 
 pub mod body_limit;
 mod counts;

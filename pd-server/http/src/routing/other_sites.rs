@@ -1,10 +1,10 @@
-//! Protects against pages of other websites, which can send requests to this server through a user's browser. No page
-//! may change anything here. Browsers mark each request that a page sends, and tools do not. Our own page only reads,
-//! so it needs no exception. An exception would not be safe either, because a website can point its own host name at
-//! this server.
+//! Protects against pages of other websites, which can send requests to this server through a user's browser.
+//! No page may change anything here. Browsers mark each request that a page sends, and tools do not. Our own
+//! page only reads, so it needs no exception. An exception would not be safe either, because a website can
+//! point its own host name at this server.
 //!
-//! A browser shows a response to a page of another origin only if the server allows that. The pages of all members may
-//! read the page's API, so that a page continues with another member when its own one is gone.
+//! A browser shows a response to a page of another origin only if the server allows that. The pages of all
+//! members may read the page's API, so that a page continues with another member when its own one is gone.
 
 use axum::body::Body;
 use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, VARY};

@@ -1,8 +1,9 @@
-//! Lets any member respond. Requests that only the leader can handle are forwarded to it, over one hop and without a
-//! redirect.
+//! Lets any member respond. Requests that only the leader can handle are forwarded to it, over one hop and
+//! without a redirect.
 //!
-//! The proxy also ensures that a response is sent only if this member still led after it read the state. If it did not, a
-//! request that is safe to repeat (a read, or one that had no effect) goes to the next leader within the same wait.
+//! The proxy also ensures that a response is sent only if this member still led after it read the state. If
+//! it did not, a request that is safe to repeat (a read, or one that had no effect) goes to the next leader
+//! within the same wait.
 
 use std::time::Duration;
 
@@ -24,14 +25,15 @@ use crate::codec::json;
 
 /// The longest wait for a leader. An election takes less than a second.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
-/// The longest wait for a leader if this member can also respond itself. Deployment tools wait only a few seconds for
-/// the list of members, and start the next member once they have it.
+/// The longest wait for a leader if this member can also respond itself. Deployment tools wait only a few
+/// seconds for the list of members, and start the next member once they have it.
 const LEADER_WAIT_FOR_OWN_VIEW: Duration = Duration::from_millis(500);
 /// The pause before the next attempt to find the leader.
 const RETRY: Duration = Duration::from_millis(50);
 /// How long a former leader may still respond to a write. By then it has carried it out or rejected it.
 const LATE_RESPONSE_WITHIN: Duration = Duration::from_millis(500);
-/// The same for a request that moves leadership, to which the former leader responds once the new one has taken over.
+/// The same for a request that moves leadership, to which the former leader responds once the new one has
+/// taken over.
 const TRANSFER_RESPONSE_WITHIN: Duration = Duration::from_secs(8);
 
 /// Runs the handler of `route` on the member that its policy names.
@@ -116,8 +118,9 @@ impl Proxy<'_> {
         }
     }
 
-    /// Makes a tikv/pd that forwarded the request during a switch close its client's connection. tidb-operator 2 would otherwise
-    /// keep asking the last old member, which loses its quorum, and would never go on to replace it.
+    /// Makes a tikv/pd that forwarded the request during a switch close its client's connection.
+    /// tidb-operator 2 would otherwise keep asking the last old member, which loses its quorum, and would
+    /// never go on to replace it.
     async fn draw_away_from_tikv_pd(&self, mut response: Response<Body>) -> Response<Body> {
         if let Some(name) = self.request.headers().get(leader_connection::REDIRECTOR)
             && self.request.version() == Version::HTTP_11
@@ -139,8 +142,9 @@ impl Proxy<'_> {
         connection.send(&self.app.pd, self.request, self.context, late_response_within).await
     }
 
-    /// Responds as the leader of `term`, and checks the lease again after the handler has read the state. This includes
-    /// errors, because a client takes "not found" to mean "removed". For a streamed list, it covers only the start.
+    /// Responds as the leader of `term`, and checks the lease again after the handler has read the state.
+    /// This includes errors, because a client takes "not found" to mean "removed". For a streamed list, it
+    /// covers only the start.
     async fn lead(&self, term: Term) -> Result<Response<Body>, Failure> {
         let mut response = self.run(Some(term)).await;
         match response.extensions().get() {
@@ -151,7 +155,8 @@ impl Proxy<'_> {
             Some(LeadershipLost::Midway) => response = self.not_leader(),
             None => {}
         }
-        // A transfer that succeeded is true without leadership, and so is a write that the handler knows to have failed.
+        // A transfer that succeeded is true without leadership, and so is a write that the handler knows to
+        // have failed.
         let is_transferred = self.route.moves_leadership && response.status().is_success();
         let is_failed_write =
             !self.request.method().is_safe() && response.status() == StatusCode::SERVICE_UNAVAILABLE;

@@ -11,8 +11,8 @@ use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 use pd_member::pd::Pd;
 use pd_records::config::{Config, Flags};
-use tokio::sync::{Notify, Semaphore};
 use testkit::cluster::ports;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 

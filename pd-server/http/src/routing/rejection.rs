@@ -1,5 +1,5 @@
-//! Responses to requests that reach no handler. They are plain text, as from tikv/pd's redirector, except under
-//! `/pd/api/v2`, where they have the JSON form of that API.
+//! Responses to requests that reach no handler. They are plain text, as from tikv/pd's redirector, except
+//! under `/pd/api/v2`, where they have the JSON form of that API.
 
 use api::ApiError;
 use axum::body::Body;
@@ -17,7 +17,8 @@ pub fn is_v2(path: &str) -> bool {
     path.starts_with("/pd/api/v2/")
 }
 
-/// The response for a request that the client port has rejected. If there are users, a browser is asked for a password.
+/// The response for a request that the client port has rejected. If there are users, a browser is asked for a
+/// password.
 pub fn not_admitted<B>(request: &Request<B>, reason: &Rejection) -> Response<Body> {
     let (path, headers) = (request.uri().path(), request.headers());
     let (error, has_users) = match reason {

@@ -1,5 +1,5 @@
-//! A route: a method and a path, with their policy and their handler. Modules list their routes one per line, so some
-//! of these lists are exempt from rustfmt.
+//! A route: a method and a path, with their policy and their handler. Modules list their routes one per line,
+//! so some of these lists are exempt from rustfmt.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use utoipa::openapi::OpenApi;
 use super::counts::RouteCounts;
 use super::rejection::is_v2;
 
-/// Marks a dry run if it is the first parameter of the query. Handlers read the first parameter of a name, so a real
-/// change cannot pass for a dry run.
+/// Marks a dry run if it is the first parameter of the query. Handlers read the first parameter of a name, so
+/// a real change cannot pass for a dry run.
 const DRY_RUN: &str = "dry-run=1";
 
 /// Erases the type of a handler, so that all code around handlers is compiled only once.
@@ -46,7 +46,8 @@ pub enum Lane {
     V1,
     /// On the dashboard's thread. This is the default under `/pd/api/v2`.
     V2,
-    /// On the dashboard's thread, with permits of its own, so that slow requests to the API do not block the web page.
+    /// On the dashboard's thread, with permits of its own, so that slow requests to the API do not block the
+    /// web page.
     Page,
     /// Like `V1`, but without a limit, because monitoring matters most while readers are slow.
     Metrics,
@@ -114,8 +115,8 @@ impl Route {
         Self { moves_leadership: true, ..self }
     }
 
-    /// Exempts the route from the settings of `service-middleware`, so that a wrong rate limit can always be removed, and
-    /// the audit log shows where a gap ends.
+    /// Exempts the route from the settings of `service-middleware`, so that a wrong rate limit can always be
+    /// removed, and the audit log shows where a gap ends.
     pub fn exempt(mut self) -> Self {
         if self.policy.audit == Audit::Always {
             self.policy.audit = Audit::EvenIfOff;
@@ -123,8 +124,8 @@ impl Route {
         Self { name: None, ..self }
     }
 
-    /// The service label of tikv/pd, by which its manual sets rate limits. A route that stands for several of tikv/pd's has
-    /// none, because a limit would apply to all of them.
+    /// The service label of tikv/pd, by which its manual sets rate limits. A route that stands for several of
+    /// tikv/pd's has none, because a limit would apply to all of them.
     pub fn label(self, label: &'static str) -> Self {
         Self { label: Some(label), ..self }
     }

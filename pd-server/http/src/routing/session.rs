@@ -1,5 +1,5 @@
-//! What the proxy and a handler tell each other about leadership: the handler gets the leader's session, and reports
-//! when that session has ended.
+//! What the proxy and a handler tell each other about leadership: the handler gets the leader's session, and
+//! reports when that session has ended.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use pd_limits::Limits;
 
 use crate::codec::json;
 
-/// The leader's session in the term that the proxy has chosen. Its writes go into the request's audit record. Only
-/// handlers that extract it wait while a new leader loads its Regions.
+/// The leader's session in the term that the proxy has chosen. Its writes go into the request's audit record.
+/// Only handlers that extract it wait while a new leader loads its Regions.
 pub struct Session {
     session: Arc<LeaderSession>,
     context: RequestContext,
@@ -82,7 +82,8 @@ pub fn not_leader() -> Response<Body> {
     LeadershipLost::Midway.into_response()
 }
 
-/// Reports that leadership was lost before the request changed anything, so that it is repeated on the next leader.
+/// Reports that leadership was lost before the request changed anything, so that it is repeated on the next
+/// leader.
 pub fn nothing_done() -> Response<Body> {
     LeadershipLost::BeforeAnyChange.into_response()
 }

@@ -1,4 +1,5 @@
-//! Finds the route of a request. Policy and handler come from the same lookup, so they always belong together.
+//! Finds the route of a request. Policy and handler come from the same lookup, so they always belong
+//! together.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,8 +41,8 @@ pub(super) struct Match {
 }
 
 impl RouteTable {
-    /// The web page is served at each of `page_prefixes`. All `GET` routes are available below them too, so that a
-    /// reverse proxy needs only one rule.
+    /// The web page is served at each of `page_prefixes`. All `GET` routes are available below them too, so
+    /// that a reverse proxy needs only one rule.
     pub fn new(routes: Vec<Route>, page_prefixes: &[String]) -> Result<Self, InsertError> {
         let labels = routes.iter().filter_map(|route| Some((route.label?, route.name.clone()?))).collect();
         let mut table = Self { paths: matchit::Router::new(), labels };
@@ -75,8 +76,8 @@ impl RouteTable {
         self.paths.insert(path, resource)
     }
 
-    /// Returns `None` for an unknown path. Double slashes, which some tools produce when they join the parts of a URL, are
-    /// removed from `uri` unless it matches with them.
+    /// Returns `None` for an unknown path. Double slashes, which some tools produce when they join the parts
+    /// of a URL, are removed from `uri` unless it matches with them.
     pub(super) fn find(&self, method: &Method, uri: &mut Uri) -> Option<Match> {
         let resource = match self.paths.at(uri.path()) {
             Ok(found) => found.value,
@@ -107,7 +108,8 @@ impl RouteTable {
 }
 
 impl Resource {
-    /// `first` is any route of the path. It is a separate argument because `routes` can be empty below the web page.
+    /// `first` is any route of the path. It is a separate argument because `routes` can be empty below the
+    /// web page.
     fn new(first: &Route, routes: Vec<Route>, prefix_bytes: usize) -> Self {
         let methods: Vec<&str> = routes.iter().map(|route| route.method.as_str()).collect();
         let allow = methods.join(",").replace("GET", "GET,HEAD");

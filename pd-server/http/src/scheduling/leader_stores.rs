@@ -1,5 +1,5 @@
-//! `evict-leader-scheduler` moves the leaders away from the stores that it names. tiup and tidb-operator name a store
-//! before they restart it. `grant-leader-scheduler` moves leaders to the stores that it names.
+//! `evict-leader-scheduler` moves the leaders away from the stores that it names. tiup and tidb-operator name
+//! a store before they restart it. `grant-leader-scheduler` moves leaders to the stores that it names.
 
 use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
@@ -59,8 +59,8 @@ impl LeaderStoresRequest {
     }
 }
 
-/// Reads ranges in one of two forms: as they are shown, `{"start-key": "61", "end-key": "62"}` in hex, or as a list of
-/// start and end keys, each escaped as in a URL.
+/// Reads ranges in one of two forms: as they are shown, `{"start-key": "61", "end-key": "62"}` in hex, or as
+/// a list of start and end keys, each escaped as in a URL.
 fn read_ranges(value: &Value) -> Result<Vec<HexRange>, String> {
     const EXPECTED: &str =
         "ranges: a list of objects with start-key and end-key in hex, or of keys in pairs, is expected";

@@ -185,7 +185,8 @@ fn policy_name(policy: SplitPolicy) -> &'static str {
     }
 }
 
-/// `2026-11-23 20:31:37.278 +0000 UTC m=+36.761000000`: wall time, and seconds since this member became leader.
+/// `2026-11-23 20:31:37.278 +0000 UTC m=+36.761000000`: wall time, and seconds since this member became
+/// leader.
 fn moment(record: &OperatorRecord, at: Time) -> String {
     let since_epoch = Duration::from_nanos(u64::try_from(record.origin.wall_ns(at)).unwrap_or(0));
     let wall = units::time(since_epoch);

@@ -19,7 +19,8 @@ use crate::codec::{json, json_body, query};
 use crate::region::scatter;
 use crate::routing::{Route, Session, not_leader};
 
-/// The maximum number of bytes in all keys of one split. An operator is sent to its store, stored and shown as a whole.
+/// The maximum number of bytes in all keys of one split. An operator is sent to its store, stored and shown
+/// as a whole.
 const SPLIT_BYTES_MAX: usize = 64 << 10;
 /// Tools search for this text.
 const NOT_FOUND: &str = "[PD:operator:ErrOperatorNotFound]operator not found";

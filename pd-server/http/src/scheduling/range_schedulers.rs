@@ -1,5 +1,5 @@
-//! `scatter-range-scheduler` keeps key ranges spread over the stores, each under a name. `balance-range-scheduler` works off
-//! jobs that spread key ranges once.
+//! `scatter-range-scheduler` keeps key ranges spread over the stores, each under a name.
+//! `balance-range-scheduler` works off jobs that spread key ranges once.
 
 use std::time::Duration;
 

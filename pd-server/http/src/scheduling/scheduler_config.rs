@@ -115,7 +115,8 @@ async fn change(session: Session, headers: HeaderMap, Path(name): Path<String>, 
     }
 }
 
-/// Reads the fields of a request about a scheduler. As in tikv/pd, `null` counts as missing, and `3.0` means 3.
+/// Reads the fields of a request about a scheduler. As in tikv/pd, `null` counts as missing, and `3.0` means
+/// 3.
 pub fn read_settings(body: &[u8]) -> Result<Map<String, Value>, String> {
     let mut input: Map<String, Value> = json_body::parse(body).map_err(|malformed| malformed.text)?;
     input.retain(|_, value| !value.is_null());

@@ -73,8 +73,8 @@ struct PausedView {
     resume_at: String,
 }
 
-/// The enabled schedulers. With `status=paused` or `status=disabled`, the ones in that state. `timestamp` adds the
-/// start and end of a pause.
+/// The enabled schedulers. With `status=paused` or `status=disabled`, the ones in that state. `timestamp`
+/// adds the start and end of a pause.
 async fn list(session: Session, query: Query) -> HttpResult {
     let cluster = session.bootstrapped()?;
     let entries = session.replicated_config().now().schedule.schedulers_v2.clone();
@@ -164,8 +164,8 @@ async fn remove(session: Session, headers: HeaderMap, Path(name): Path<String>) 
     })
 }
 
-/// Adds a scheduler with these settings, or removes it. The second value is true if this changed anything. It is determined
-/// inside the change, so that only one of two equal requests at the same time succeeds.
+/// Adds a scheduler with these settings, or removes it. The second value is true if this changed anything. It
+/// is determined inside the change, so that only one of two equal requests at the same time succeeds.
 async fn switch(
     session: &Session,
     headers: &HeaderMap,
@@ -221,8 +221,8 @@ struct Diagnosis {
     timestamp: i64,
 }
 
-/// The state of a scheduler as one word. If it creates no operators, the response names a store that accepts no replica,
-/// and the reason.
+/// The state of a scheduler as one word. If it creates no operators, the response names a store that accepts
+/// no replica, and the reason.
 async fn diagnose(session: Session, Path(name): Path<String>) -> HttpResult {
     let cluster = session.bootstrapped()?;
     let Some(scheduler) = SchedulerName::of_name(&name) else {
@@ -258,8 +258,8 @@ fn status(
     }
 }
 
-/// The first store that rejects replicas, with the deciding number and its limit. Empty if there is none. Then
-/// everything is balanced, or the Regions have their own reasons (`pd-ctl why region`).
+/// The first store that rejects replicas, with the deciding number and its limit. Empty if there is none.
+/// Then everything is balanced, or the Regions have their own reasons (`pd-ctl why region`).
 fn blocking_reason(planner: &Planner, scheduler: SchedulerName, stores: &[u64], now: Time) -> String {
     if scheduler != SchedulerName::BalanceRegion {
         return String::new();
@@ -292,8 +292,8 @@ async fn states(
     Ok((states, now))
 }
 
-/// Adds a scheduler with these settings to the configuration, or removes it. The default schedulers stay in the list and are
-/// disabled.
+/// Adds a scheduler with these settings to the configuration, or removes it. The default schedulers stay in
+/// the list and are disabled.
 fn put(
     draft: &mut Draft,
     scheduler: SchedulerName,

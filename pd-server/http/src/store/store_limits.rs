@@ -79,7 +79,8 @@ async fn limit_one(
     Ok(respond(configure(&session, &headers, edit).await, "The store's limit is updated."))
 }
 
-/// Sets the limit of all stores, or of the stores that have any of the given labels. With `ttlSecond` it is temporary.
+/// Sets the limit of all stores, or of the stores that have any of the given labels. With `ttlSecond` it is
+/// temporary.
 async fn limit_all(session: Session, headers: HeaderMap, query: Query, body: Bytes) -> HttpResult {
     let wanted = read_limit(&body).map_err(json::bad_request)?;
     let cluster = session.bootstrapped()?;

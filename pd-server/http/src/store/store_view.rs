@@ -1,5 +1,5 @@
-//! Stores in the JSON form that tools for tikv/pd read. `store` is the record. `status` has the last heartbeat and what
-//! the planner knows about the replicas.
+//! Stores in the JSON form that tools for tikv/pd read. `store` is the record. `status` has the last
+//! heartbeat and what the planner knows about the replicas.
 
 use std::time::Duration;
 
@@ -157,8 +157,8 @@ pub fn view(record: &StoreRecord, summary: Option<&StoreSummary>) -> StoreView {
     }
 }
 
-/// The state in one word, as in tikv/pd. It is the state that PD decided. For a store that should be up, it depends on
-/// the age of the last heartbeat.
+/// The state in one word, as in tikv/pd. It is the state that PD decided. For a store that should be up, it
+/// depends on the age of the last heartbeat.
 pub fn state_name(meta: &metapb::Store, summary: Option<&StoreSummary>) -> &'static str {
     match meta.node_state() {
         NodeState::Removed => "Tombstone",

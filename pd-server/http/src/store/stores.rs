@@ -1,4 +1,5 @@
-//! Stores: show, remove, restore and label them, and delete tombstones. Weights and limits are in `store_limits`.
+//! Stores: show, remove, restore and label them, and delete tombstones. Weights and limits are in
+//! `store_limits`.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +58,8 @@ pub async fn show(
     Ok(json::ok(&StoresView { count: stores.len(), stores }))
 }
 
-/// Stores in the given states (`state=0`, `1`, `2`, can be repeated). By default, all stores that are not removed.
+/// Stores in the given states (`state=0`, `1`, `2`, can be repeated). By default, all stores that are not
+/// removed.
 async fn stores(session: Session, query: Query) -> HttpResult {
     let mut states = Vec::new();
     for value in query.all("state") {
@@ -131,8 +133,8 @@ async fn store(session: Session, Path(id): Path<String>) -> HttpResult {
     Ok(json::ok(&view(record, summary.as_ref())))
 }
 
-/// Starts the removal of a store. With `force`, its data counts as lost for good. `if-silent` then rejects a store that may
-/// be alive.
+/// Starts the removal of a store. With `force`, its data counts as lost for good. `if-silent` then rejects a
+/// store that may be alive.
 async fn remove(session: Session, Path(id): Path<String>, query: Query, author: Author) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_input)?;
     // "Destroyed" cannot be undone, so a value that is not understood is an error.
@@ -180,7 +182,8 @@ async fn set_state(session: Session, Path(id): Path<String>, query: Query, autho
     Ok(json::ok(&"The store's state is updated."))
 }
 
-/// Adds labels to a store. With `force`, they replace the existing labels, but `engine` stays unless the request names it.
+/// Adds labels to a store. With `force`, they replace the existing labels, but `engine` stays unless the
+/// request names it.
 async fn set_labels(
     session: Session,
     Path(id): Path<String>,

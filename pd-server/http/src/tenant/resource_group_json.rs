@@ -1,6 +1,7 @@
 //! A resource group as JSON, in the form of tikv/pd. Numbers that are 0 are left out.
 //!
-//! A request may also use the JSON mapping of protobuf, which has camel case, names for enums and strings for integers.
+//! A request may also use the JSON mapping of protobuf, which has camel case, names for enums and strings for
+//! integers.
 
 use std::str::FromStr;
 
@@ -267,7 +268,8 @@ fn watch_type<'de, D: Deserializer<'de>>(reader: D) -> Result<i32, D::Error> {
     enum_number(reader, wire::RunawayWatchType::from_str_name)
 }
 
-/// Reads `{"value": 7}`. Go writes `{}` for the keyspace 0, but an object with only other fields must not select it.
+/// Reads `{"value": 7}`. Go writes `{}` for the keyspace 0, but an object with only other fields must not
+/// select it.
 fn keyspace_id<'de, D: Deserializer<'de>>(reader: D) -> Result<Option<u32>, D::Error> {
     let fields = Map::<String, Value>::deserialize(reader)?;
     match json_body::field(&fields, "value") {

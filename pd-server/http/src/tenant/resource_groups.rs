@@ -1,4 +1,5 @@
-//! Resource groups, and the configuration of the clients that keep to their limits. These routes return errors as plain text.
+//! Resource groups, and the configuration of the clients that keep to their limits. These routes return
+//! errors as plain text.
 
 use axum::body::Body;
 use bytes::Bytes;

@@ -16,7 +16,8 @@ pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/audit", Admin, Local, audit).documented(annotation!(audit))]
 }
 
-/// The audit log of the member that receives the request. Most changes are logged by the member that led at the time.
+/// The audit log of the member that receives the request. Most changes are logged by the member that led at
+/// the time.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/audit",

@@ -1,5 +1,5 @@
-//! The configuration with details of each setting: where its value comes from, which values are possible, and what this
-//! member's file says.
+//! The configuration with details of each setting: where its value comes from, which values are possible, and
+//! what this member's file says.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The OpenAPI document and a page to browse it. Both are part of the program, so they need no internet access.
+//! The OpenAPI document and a page to browse it. Both are part of the program, so they need no internet
+//! access.
 
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ use super::error_response::V2Result;
 use super::parameters::Parameters;
 use crate::routing::Route;
 
-/// The content security policy of the page, which needs inline styles. Only this program's scripts run there, and the page
-/// shows no user data.
+/// The content security policy of the page, which needs inline styles. Only this program's scripts run there,
+/// and the page shows no user data.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; \
                       font-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
@@ -60,7 +61,8 @@ async fn openapi(RawQuery(query): RawQuery) -> V2Result {
     Ok(response::json(&document()))
 }
 
-/// Serves Swagger UI, which may only read. All its links are relative, so that it works behind a prefix or a tunnel.
+/// Serves Swagger UI, which may only read. All its links are relative, so that it works behind a prefix or a
+/// tunnel.
 fn page(path: &str) -> Response<Body> {
     let Some((_, name)) = path.split_once("/docs/") else { return Redirect::to("docs/").into_response() };
     let config = Config::from("../openapi.json").supported_submit_methods(["get"]);

@@ -25,7 +25,8 @@ pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/events", Read, LeaderOrLocal, list).documented(annotation!(list))]
 }
 
-/// Health checks that began or ended, changes of leader, members, stores and configuration, and sums of operators.
+/// Health checks that began or ended, changes of leader, members, stores and configuration, and sums of
+/// operators.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/events",

@@ -32,8 +32,8 @@ pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/forecast", Read, Leader, forecast).documented(annotation!(forecast))]
 }
 
-/// Forecasts the moves that a change would cause, their duration, and the replicas that no store could accept. Without
-/// parameters, it forecasts the cluster as it is.
+/// Forecasts the moves that a change would cause, their duration, and the replicas that no store could
+/// accept. Without parameters, it forecasts the cluster as it is.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/forecast",

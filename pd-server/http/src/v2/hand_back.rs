@@ -29,7 +29,8 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// Whether this group can hand its cluster back to a tikv/pd, or has done so. Each member responds for itself.
+/// Whether this group can hand its cluster back to a tikv/pd, or has done so. Each member responds for
+/// itself.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/hand-back",
@@ -50,7 +51,8 @@ async fn read(pd: &Arc<Pd>) -> Result<HandBack, ErrorResponse> {
     state.ok_or_else(ErrorResponse::not_bootstrapped)
 }
 
-/// Stops this group for good. The cluster then has no PD until a tikv/pd has received its records, so use `pd-ctl hand-back`.
+/// Stops this group for good. The cluster then has no PD until a tikv/pd has received its records, so use
+/// `pd-ctl hand-back`.
 #[utoipa::path(
     post,
     path = "/pd/api/v2/hand-back",
@@ -96,7 +98,8 @@ async fn retire(
     }
 }
 
-/// Lets a switch that reports `SWITCH_BLOCKED` go on without the last writes to the etcd of tikv/pd. Send it to the member that reports this.
+/// Lets a switch that reports `SWITCH_BLOCKED` go on without the last writes to the etcd of tikv/pd. Send it
+/// to the member that reports this.
 #[utoipa::path(
     post,
     path = "/pd/api/v2/switch/accept-loss",

@@ -20,7 +20,8 @@ pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/loss/store/{id}", Read, Leader, store).documented(annotation!(store))]
 }
 
-/// Counts the Regions that would be lost, left with one replica, or left without a majority if a store failed now.
+/// Counts the Regions that would be lost, left with one replica, or left without a majority if a store failed
+/// now.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/loss/store/{id}",

@@ -6,7 +6,7 @@ use api::{ApiError, Heat, HeatLane, KeyMap, Trouble};
 use axum::extract::{RawQuery, State};
 use dashboard::response;
 use http::HeaderMap;
-use pd_diagnosis::health::{HealthMonitor, KeyMapAnswer};
+use pd_diagnosis::health::{HealthMonitor, KeyMapResponse};
 use pd_diagnosis::tables::{Names, TableNames};
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
@@ -22,8 +22,8 @@ use crate::routing::{Route, Session};
 const CELLS: usize = 1_500;
 /// The maximum number of columns. With keys of usual length, a response stays below 1 MB.
 const CELLS_MAX: usize = 4_096;
-/// The maximum number of bytes of keys in a response. In hex they are twice as long. With very long keys there are
-/// fewer columns, so that the response stays well below the limit for responses.
+/// The maximum number of bytes of keys in a response. In hex they are twice as long. With very long keys
+/// there are fewer columns, so that the response stays well below the limit for responses.
 const KEY_BYTES_MAX: usize = 1 << 20;
 
 pub fn routes() -> Vec<Route> {
@@ -73,8 +73,8 @@ async fn map(
     Ok(response::packed_json(&shape(&made, &names), &headers))
 }
 
-/// The new number of columns if the keys of `cells` columns are too long. It is half of what their mean length allows,
-/// because the remaining keys may be the longer ones.
+/// The new number of columns if the keys of `cells` columns are too long. It is half of what their mean
+/// length allows, because the remaining keys may be the longer ones.
 fn fewer(cells: usize, key_bytes: usize) -> Option<usize> {
     (key_bytes > KEY_BYTES_MAX).then(|| (cells * (KEY_BYTES_MAX / 2) / key_bytes).max(1))
 }
@@ -94,7 +94,7 @@ fn request(query: Option<&str>) -> Result<MapRequest, ErrorResponse> {
     Ok(MapRequest { start, end, cells, by })
 }
 
-fn shape(mapped: &KeyMapAnswer, names: &Names) -> KeyMap {
+fn shape(mapped: &KeyMapResponse, names: &Names) -> KeyMap {
     let cells = &mapped.map.cells;
     let mut keys: Vec<String> = cells.iter().map(|cell| hex::encode_upper(&cell.start)).collect();
     keys.push(hex::encode_upper(&mapped.map.end));

@@ -1,4 +1,5 @@
-//! `GET /pd/api/v2/planner`: what users have set for the planner. `pd-ctl snapshot dump` saves it for the simulator.
+//! `GET /pd/api/v2/planner`: what users have set for the planner. `pd-ctl snapshot dump` saves it for the
+//! simulator.
 
 use std::sync::Arc;
 

@@ -23,8 +23,8 @@ pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/shadow", Read, Leader, shadow).documented(annotation!(shadow))]
 }
 
-/// On a server that was started with `--shadow`: what would prevent a switch from tikv/pd, which settings would have no effect,
-/// and what pd-rs would move.
+/// On a server that was started with `--shadow`: what would prevent a switch from tikv/pd, which settings
+/// would have no effect, and what pd-rs would move.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/shadow",

@@ -32,8 +32,8 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// Checks whether every Region and PD itself would keep their quorums if these stores stopped now. Lagging replicas, unfit
-/// stores and stores on hold count as missing.
+/// Checks whether every Region and PD itself would keep their quorums if these stores stopped now. Lagging
+/// replicas, unfit stores and stores on hold count as missing.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/ok-to-stop",
@@ -75,9 +75,10 @@ async fn holds(session: Session, RawQuery(query): RawQuery) -> V2Result {
     list(&*cluster(&session)?).await
 }
 
-/// Reserves stores for a stop, if they may stop. Their leaders move away, and their replicas are not replaced while they are
-/// silent. A second hold of the same stores by the same person replaces the first. If that person holds all the stores
-/// already, the hold is granted without a check, so ask `ok-to-stop` before you stop them.
+/// Reserves stores for a stop, if they may stop. Their leaders move away, and their replicas are not replaced
+/// while they are silent. A second hold of the same stores by the same person replaces the first. If that
+/// person holds all the stores already, the hold is granted without a check, so ask `ok-to-stop` before you
+/// stop them.
 #[utoipa::path(
     post,
     path = "/pd/api/v2/holds",

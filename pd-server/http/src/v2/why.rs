@@ -39,7 +39,8 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// Explains the state of a Region, and what the planner does about it. With `store`, also why that store gets no replica of it.
+/// Explains the state of a Region, and what the planner does about it. With `store`, also why that store gets
+/// no replica of it.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/why/region/{id}",

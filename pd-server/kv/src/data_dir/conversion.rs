@@ -1,8 +1,9 @@
-//! Encrypts or decrypts a data directory at the start, if its settings have changed. Every file is copied, because a database
-//! keeps old bytes in its free space. A new master key also gets a new secret, so that the old key opens nothing any more.
+//! Encrypts or decrypts a data directory at the start, if its settings have changed. Every file is copied,
+//! because a database keeps old bytes in its free space. A new master key also gets a new secret, so that the
+//! old key opens nothing any more.
 //!
-//! The record says that a conversion is under way, and has all secrets until it is complete. So the next start repeats an
-//! interrupted one, with whatever settings it has.
+//! The record says that a conversion is under way, and has all secrets until it is complete. So the next
+//! start repeats an interrupted one, with whatever settings it has.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -98,7 +99,7 @@ fn rewrite(path: &Path, cipher: &Cipher) -> io::Result<()> {
         .filter(|draft| has_frames(name(draft).trim_end_matches(".draft")))
         .try_for_each(fs::remove_file)?;
     files.iter().filter(|file| has_frames(&name(file))).try_for_each(|file| cipher.rewrite_file(file))?;
-    disk::sync_folder(path)
+    disk::sync_directory(path)
 }
 
 /// True for the files that are encrypted as a whole. A rotated log has a time before its extension.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The time to live of a lease that has ended, but still has keys. It needs no format of its own in the lease's record,
-/// because a leader of any version lets a lease with this time expire.
+/// The time to live of a lease that has ended, but still has keys. It needs no format of its own in the
+/// lease's record, because a leader of any version lets a lease with this time expire.
 pub(super) const ENDED_TTL_S: i64 = 0;
 
 #[derive(Default)]
@@ -65,7 +65,8 @@ impl Leases {
         }
     }
 
-    /// Ends a lease that has lost some of its keys. [`Self::take_due`] returns it, unless it is removed before.
+    /// Ends a lease that has lost some of its keys. [`Self::take_due`] returns it, unless it is removed
+    /// before.
     pub(super) fn mark_ended(&self, id: i64, now: Instant) {
         self.remove(id);
         self.insert(id, ENDED_TTL_S, now);
@@ -85,8 +86,8 @@ impl Leases {
         self.0.lock().leases.len()
     }
 
-    /// Starts the time to live of a lease again, and returns it in seconds. `None` if the lease does not exist or has
-    /// ended.
+    /// Starts the time to live of a lease again, and returns it in seconds. `None` if the lease does not
+    /// exist or has ended.
     pub(super) fn renew(&self, id: i64, now: Instant) -> Option<i64> {
         let mut table = self.0.lock();
         let lease = table.leases.get_mut(&id).filter(|lease| lease.is_alive())?;
@@ -117,8 +118,8 @@ impl Leases {
         ends.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Marks the leases whose time is over as ended, and returns them. The caller removes them once their keys are
-    /// deleted.
+    /// Marks the leases whose time is over as ended, and returns them. The caller removes them once their
+    /// keys are deleted.
     pub(super) fn take_due(&self, now: Instant) -> Vec<i64> {
         let mut guard = self.0.lock();
         let table = &mut *guard;

@@ -1,8 +1,9 @@
-//! The parts of etcd's API that only the leader provides: client leases, and transactions that must be resolved before
-//! they are proposed. Every write to a key that clients may write goes through this module.
+//! The parts of etcd's API that only the leader provides: client leases, and transactions that must be
+//! resolved before they are proposed. Every write to a key that clients may write goes through this module.
 //!
-//! Only plain transactions get into the log, so that members of all versions apply it alike. An operation that must read
-//! before it writes, such as the end of a lease, excludes the other writes to these keys while it runs.
+//! Only plain transactions get into the log, so that members of all versions apply it alike. An operation
+//! that must read before it writes, such as the end of a lease, excludes the other writes to these keys while
+//! it runs.
 
 mod leases;
 mod queue;
@@ -40,7 +41,8 @@ const TTL_S_MAX: i64 = 9_000_000_000;
 const LEASES_MAX: usize = 100_000;
 /// Most bytes of keys per lease. Its end deletes all of them, while other writes of clients wait.
 const ATTACHED_BYTES_MAX: usize = 1 << 20;
-/// Most keys and bytes of keys that one log entry deletes when leases end. A larger entry would delay heartbeats.
+/// Most keys and bytes of keys that one log entry deletes when leases end. A larger entry would delay
+/// heartbeats.
 const ENDED_KEYS_MAX: usize = 4_096;
 const ENDED_BYTES_MAX: usize = 256 << 10;
 /// Interval at which the leader looks for leases that nobody has kept alive.
@@ -86,8 +88,9 @@ pub enum LeaseError {
 }
 
 impl Etcd {
-    /// Loads the leases. Each of them starts again with its full time to live, because its client may have found no leader
-    /// for a while. A lease that the former leader has deleted in part expires immediately. Reads the disk.
+    /// Loads the leases. Each of them starts again with its full time to live, because its client may have
+    /// found no leader for a while. A lease that the former leader has deleted in part expires immediately.
+    /// Reads the disk.
     pub fn begin(writer: Writer, keys: Keys, memory: Budget) -> Result<Self, KvError> {
         let etcd = Self {
             writer,
@@ -114,8 +117,8 @@ impl Etcd {
         Ok(())
     }
 
-    /// Writes the keys and the records of leases that `plan` returns, and then executes `last`. No lease ends in between, and by
-    /// then all of them can be renewed.
+    /// Writes the keys and the records of leases that `plan` returns, and then executes `last`. No lease ends
+    /// in between, and by then all of them can be renewed.
     pub async fn import(
         &self,
         plan: impl FnOnce(&Kv) -> Result<Vec<Op>, KvError> + Send + 'static,
@@ -165,10 +168,12 @@ impl Etcd {
         .await
     }
 
-    /// Grants the lease of a TiDB's server ID again if TiDB writes the ID with a lease that this group does not know.
+    /// Grants the lease of a TiDB's server ID again if TiDB writes the ID with a lease that this group does
+    /// not know.
     ///
     /// Leases do not survive a restore. TiDB replaces its other leases within a minute, but checks this one
-    /// only every 4 hours. If it started less than 5 minutes before the loss, it would reject all connections until then.
+    /// only every 4 hours. If it started less than 5 minutes before the loss, it would reject all connections
+    /// until then.
     async fn restore_server_id_lease(&self, txn: &Transaction) {
         let server_id = txn.attached().find(|(lease, key)| *lease != 0 && keys::is_tidb_server_id(key));
         let lost = server_id.map(|(lease, _)| lease.cast_signed()).filter(|id| !self.leases.has(*id));
@@ -180,8 +185,9 @@ impl Etcd {
         }
     }
 
-    /// Executes a plain transaction that PD has put together. PD's writes to keys that clients may write go through it, too.
-    /// Otherwise, a transaction could check its conditions before such a write, and execute its operations after it.
+    /// Executes a plain transaction that PD has put together. PD's writes to keys that clients may write go
+    /// through it, too. Otherwise, a transaction could check its conditions before such a write, and execute
+    /// its operations after it.
     pub async fn plain_txn(&self, txn: Txn) -> Result<TxnResult, KvError> {
         self.run_to_completion(|etcd| async move {
             let _shared = etcd.writing.read().await;
@@ -190,8 +196,8 @@ impl Etcd {
         .await
     }
 
-    /// Decides which operations of a transaction are executed, and executes them. If one of them writes, the caller must
-    /// exclude other writes.
+    /// Decides which operations of a transaction are executed, and executes them. If one of them writes, the
+    /// caller must exclude other writes.
     async fn resolve(&self, txn: Transaction) -> Result<TransactionResult, TransactionError> {
         self.writer.catch_up().await?;
         let (etcd, at) = (self.clone(), self.writer.revision());
@@ -215,7 +221,8 @@ impl Etcd {
         Ok(())
     }
 
-    /// Grants a lease with the requested ID, or with a new one if that is 0. Its time to live can be longer than requested.
+    /// Grants a lease with the requested ID, or with a new one if that is 0. Its time to live can be longer
+    /// than requested.
     pub async fn grant(&self, asked_id: i64, ttl_s: i64) -> Result<GrantedLease, LeaseError> {
         if ttl_s > TTL_S_MAX {
             return Err(LeaseError::TooLong);
@@ -243,8 +250,8 @@ impl Etcd {
         .await
     }
 
-    /// Starts the time to live of a lease again, and returns it in seconds. `None` if the lease does not exist, or has
-    /// ended. This only changes memory: a new leader grants the full time again.
+    /// Starts the time to live of a lease again, and returns it in seconds. `None` if the lease does not
+    /// exist, or has ended. This only changes memory: a new leader grants the full time again.
     pub fn keep_alive(&self, id: i64) -> Option<i64> {
         self.leases.renew(id, Instant::now())
     }
@@ -281,7 +288,8 @@ impl Etcd {
             let mut due = self.leases.take_due(Instant::now());
             while !due.is_empty() {
                 let alone = self.writing.write().await;
-                // While this waited, a client may have revoked a lease, and may even have a new one with the same ID.
+                // While this waited, a client may have revoked a lease, and may even have a new one with the
+                // same ID.
                 due.retain(|id| self.leases.has_ended(*id));
                 if due.is_empty() {
                     break;
@@ -303,19 +311,20 @@ impl Etcd {
         }
     }
 
-    /// The first key of some of these leases, with the position of the lease. Keys usually contain the name of the client.
+    /// The first key of some of these leases, with the position of the lease. Keys usually contain the name
+    /// of the client.
     fn first_keys(&self, ids: &[i64]) -> Vec<(usize, Bytes)> {
         let first_key =
             |(position, id): (usize, &i64)| Some((position, self.attached(*id).into_iter().next()?));
         ids.iter().enumerate().filter_map(first_key).take(LOGGED_LEASES_MAX).collect()
     }
 
-    /// Deletes the first of these leases with its keys, and as many others as fit into the same log entry. Returns the
-    /// last revision and the number of leases. The caller must exclude other writes, because a key could get another
-    /// lease meanwhile.
+    /// Deletes the first of these leases with its keys, and as many others as fit into the same log entry.
+    /// Returns the last revision and the number of leases. The caller must exclude other writes, because a
+    /// key could get another lease meanwhile.
     ///
-    /// A lease that does not fit into one entry is marked as ended together with its first keys. Otherwise, its client
-    /// could renew it without these keys after a failover or a failed write.
+    /// A lease that does not fit into one entry is marked as ended together with its first keys. Otherwise,
+    /// its client could renew it without these keys after a failover or a failed write.
     async fn end(&self, ids: &[i64]) -> Result<(Revision, usize), KvError> {
         let (mut ops, mut bytes, mut ended) = (Vec::new(), 0, 0);
         let fits = |keys: usize, bytes: usize| keys <= ENDED_KEYS_MAX && bytes <= ENDED_BYTES_MAX;
@@ -353,7 +362,8 @@ impl Etcd {
     }
 }
 
-/// Logs that the first `leases` of the due leases have expired. A lease without keys changes nothing for other clients.
+/// Logs that the first `leases` of the due leases have expired. A lease without keys changes nothing for
+/// other clients.
 fn log_expiry(leases: usize, first_keys: &[(usize, Bytes)]) {
     let text = |key: &Bytes| {
         user_data(&key[..key.len().min(LOGGED_KEY_BYTES_MAX)].escape_ascii().to_string()).into_owned()

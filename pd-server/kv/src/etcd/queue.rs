@@ -1,6 +1,6 @@
-//! A queue of clients, for locks and elections. Each client has a key below the name of the queue, attached to its lease,
-//! and the client whose key was created first is at the head. etcd's own clients use the same keys when they queue up by
-//! themselves.
+//! A queue of clients, for locks and elections. Each client has a key below the name of the queue, attached
+//! to its lease, and the client whose key was created first is at the head. etcd's own clients use the same
+//! keys when they queue up by themselves.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -32,7 +32,8 @@ pub struct QueueEntry {
     pub revision: Revision,
 }
 
-/// A client on its way to the head. If it is dropped before, [`QueueCall`] decides whether its entry is deleted.
+/// A client on its way to the head. If it is dropped before, [`QueueCall`] decides whether its entry is
+/// deleted.
 pub struct QueueWaiter {
     kv: Kv,
     queue: Queue,
@@ -69,7 +70,8 @@ impl Queue {
         KeyRange::prefix(self.prefix.clone())
     }
 
-    /// Adds an entry for a lease, or finds the one that it already has, and sets its value. Lease 0 stands for a new one.
+    /// Adds an entry for a lease, or finds the one that it already has, and sets its value. Lease 0 stands
+    /// for a new one.
     pub async fn join(self, etcd: &Etcd, lease: i64, value: Bytes) -> Result<QueueWaiter, QueueError> {
         let lease = if lease == 0 { etcd.grant(0, TTL_S).await?.id } else { lease };
         let key = Bytes::from([&self.prefix[..], format!("{lease:x}").as_bytes()].concat());
@@ -109,7 +111,8 @@ impl Queue {
         self.choose(kv, at, |created, first| first.is_none_or(|first| created < first)).await
     }
 
-    /// Returns the best key according to `is_better`, which compares its create revision with that of the best so far.
+    /// Returns the best key according to `is_better`, which compares its create revision with that of the
+    /// best so far.
     async fn choose(
         &self,
         kv: &Kv,
@@ -132,7 +135,8 @@ impl Queue {
 }
 
 impl QueueWaiter {
-    /// Waits until all older entries are gone. Each client watches only its predecessor, so a release wakes one of them.
+    /// Waits until all older entries are gone. Each client watches only its predecessor, so a release wakes
+    /// one of them.
     pub async fn wait(&self) -> Result<(), KvError> {
         let own = self.entry.revision;
         let is_closer = move |created, closest| created < own && Some(created) > closest;

@@ -1,5 +1,6 @@
 //! The running `Lock` and `Campaign` calls. All calls of one lease for one queue share a key, so a call that
-//! is cancelled may delete the key only if no other call still waits for it, and if its client cannot hold the lock.
+//! is cancelled may delete the key only if no other call still waits for it, and if its client cannot hold
+//! the lock.
 
 use std::collections::HashMap;
 
@@ -14,7 +15,8 @@ use crate::state::{Compare, Op, Relation, Revision, Target, Txn};
 #[derive(Default)]
 pub(super) struct QueueCalls(Mutex<HashMap<Bytes, CallsOfKey>>);
 
-/// A key can be deleted and created again while calls run, so its create revision identifies a place in the queue.
+/// A key can be deleted and created again while calls run, so its create revision identifies a place in the
+/// queue.
 #[derive(Default)]
 struct CallsOfKey {
     running: usize,
@@ -33,8 +35,8 @@ pub(super) struct QueueCall {
 }
 
 impl QueueCall {
-    /// Registers a call, which must not read or write its key before. If the key is being deleted, this waits, because
-    /// the call could otherwise return a lock that is about to be released.
+    /// Registers a call, which must not read or write its key before. If the key is being deleted, this
+    /// waits, because the call could otherwise return a lock that is about to be released.
     pub async fn begin(etcd: &Etcd, key: Bytes) -> Self {
         while let Some(deletion) = etcd.queue_calls.join(&key) {
             deletion.cancelled().await;

@@ -1,5 +1,5 @@
-//! Transactions of etcd's API. They can do more than the plain transactions in the log: contain other transactions, compare
-//! all keys of a range, keep a key's value or lease, and read earlier revisions.
+//! Transactions of etcd's API. They can do more than the plain transactions in the log: contain other
+//! transactions, compare all keys of a range, keep a key's value or lease, and read earlier revisions.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -11,8 +11,8 @@ use crate::state::{
     TXN_OPERATIONS_MAX, Txn, TxnResult,
 };
 
-/// Most conditions and operations of a transaction, with all transactions in it. [`TXN_OPERATIONS_MAX`] is the limit of
-/// each branch.
+/// Most conditions and operations of a transaction, with all transactions in it. [`TXN_OPERATIONS_MAX`] is
+/// the limit of each branch.
 const ALL_OPERATIONS_MAX: usize = 1_024;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -25,8 +25,8 @@ pub struct Transaction {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Condition {
     pub compare: Compare,
-    /// The condition must hold for each key of this range. If the range is empty, it must hold for an absent key. Without
-    /// a range, it must hold for the key in `compare`.
+    /// The condition must hold for each key of this range. If the range is empty, it must hold for an absent
+    /// key. Without a range, it must hold for the key in `compare`.
     pub range: Option<KeyRange>,
 }
 
@@ -165,7 +165,8 @@ impl Transaction {
         self.operations().flat_map(of).collect()
     }
 
-    /// The ranges whose keys the transaction may return, in all its branches, and the revisions that it reads them at.
+    /// The ranges whose keys the transaction may return, in all its branches, and the revisions that it reads
+    /// them at.
     pub fn returned(&self) -> Vec<(KeyRange, Option<Revision>)> {
         let of = |operation: &Operation| match operation {
             Operation::Put(put) if put.prev_kv => vec![(KeyRange::single(put.key.clone()), None)],
@@ -258,8 +259,8 @@ impl Written {
     }
 }
 
-/// Rejects a transaction that may write a key twice. The branches of an inner transaction may write the same keys, because
-/// only one of them is executed.
+/// Rejects a transaction that may write a key twice. The branches of an inner transaction may write the same
+/// keys, because only one of them is executed.
 fn written_once(operations: &[Operation]) -> Result<Written, TransactionError> {
     let mut written = Written::default();
     for operation in operations {

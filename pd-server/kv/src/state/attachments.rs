@@ -1,5 +1,5 @@
-//! Which keys are attached to which lease at the newest revision. Each member derives this from the state and keeps it
-//! in memory, so that the end of a lease needs no search.
+//! Which keys are attached to which lease at the newest revision. Each member derives this from the state and
+//! keeps it in memory, so that the end of a lease needs no search.
 
 use std::collections::{BTreeMap, BTreeSet};
 

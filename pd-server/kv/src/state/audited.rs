@@ -22,11 +22,12 @@ const SECRETS: [&str; 3] = ["password", "token_key", "hash"];
 const WITH_CREDENTIALS: [&[u8]; 2] = [b"/tidb/cdc/", b"/tidb/br-stream/info/"];
 /// Fields with keys of users. Settings of schedulers have key ranges.
 const USER_KEYS: [&str; 4] = ["start_key", "end_key", "data", "schedulers-v2"];
-/// The beginnings of the names of other records and fields with key ranges: settings of schedulers, and permissions.
+/// The beginnings of the names of other records and fields with key ranges: settings of schedulers, and
+/// permissions.
 const WITH_RANGES: [&str; 2] = ["scheduler_config/", "users.roles."];
 
-/// Up to this many writes of a transaction return their previous values for the audit log. Every member holds these values
-/// while it applies the transaction, and each can have 1.5 MiB.
+/// Up to this many writes of a transaction return their previous values for the audit log. Every member holds
+/// these values while it applies the transaction, and each can have 1.5 MiB.
 const RETURNED_MAX: usize = 4;
 
 /// The writes in both branches of a transaction. Other operations are `None`.
@@ -56,9 +57,9 @@ enum PreviousValue {
 }
 
 impl AuditedWrites {
-    /// Makes the first writes of single keys return their previous values, which the state machine reads anyway. The values of
-    /// further ones are read here, on a thread that may block. One that cannot be read counts as missing, because the log
-    /// must not prevent a change.
+    /// Makes the first writes of single keys return their previous values, which the state machine reads
+    /// anyway. The values of further ones are read here, on a thread that may block. One that cannot be read
+    /// counts as missing, because the log must not prevent a change.
     pub fn prepare(kv: &Kv, txn: &mut Txn) -> Self {
         let own = OwnClusters::of(kv, txn);
         let has_many = txn.then.len().max(txn.otherwise.len()) > RETURNED_MAX;
@@ -88,7 +89,8 @@ impl AuditedWrites {
         Self { own, then, otherwise }
     }
 
-    /// Notes the writes that were executed, and removes the previous values that only the audit log has asked for.
+    /// Notes the writes that were executed, and removes the previous values that only the audit log has asked
+    /// for.
     pub fn note(self, audit: &AuditRecord, result: &mut TxnResult) {
         let executed = if result.succeeded { self.then } else { self.otherwise };
         for (write, result) in executed.into_iter().zip(&mut result.results) {
@@ -121,7 +123,8 @@ impl AuditedWrites {
 }
 
 impl OwnClusters {
-    /// A transaction can give this group the ID of a lost one. Then it copies the records, with their secrets, below that ID.
+    /// A transaction can give this group the ID of a lost one. Then it copies the records, with their
+    /// secrets, below that ID.
     fn of(kv: &Kv, txn: &Txn) -> Self {
         let given = txn.then.iter().filter_map(|op| match op {
             Op::Put { key, value, .. } if *key == CLUSTER_ID => keys::decode_be(value).ok(),
@@ -160,7 +163,8 @@ fn note(audit: &AuditRecord, own: &OwnClusters, key: &[u8], before: Option<&[u8]
     note_record(audit, &readable(name), before, after);
 }
 
-/// The changes of one of PD's records as the audit log shows them. `name` is its path below the root of the cluster.
+/// The changes of one of PD's records as the audit log shows them. `name` is its path below the root of the
+/// cluster.
 pub fn record_changes(name: &str, before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<Change> {
     let collected = AuditRecord::begin(drop);
     note_record(&collected, name, before, after);

@@ -1,6 +1,6 @@
-//! The part of the state that is also in memory: the newest versions of small keys and small ranges, and the latest
-//! events. A read that finds its data here needs no thread that may block. The map on disk has everything, so the cache may
-//! forget at any time.
+//! The part of the state that is also in memory: the newest versions of small keys and small ranges, and the
+//! latest events. A read that finds its data here needs no thread that may block. The map on disk has
+//! everything, so the cache may forget at any time.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -16,17 +16,19 @@ use super::model::{Event, EventKind, KeyRange, KeyValue, PageLimit, RangeResult,
 
 /// Most bytes of a cached key with its value. A response with one such key needs no reserved memory.
 const ENTRY_BYTES_MAX: usize = UNCOUNTED_RESPONSE_BYTES / 2;
-/// Most bytes of all cached keys. Above it, the cache forgets all of them, and reads bring back those that are in use.
+/// Most bytes of all cached keys. Above it, the cache forgets all of them, and reads bring back those that
+/// are in use.
 const ALL_ENTRIES_BYTES_MAX: usize = 8 << 20;
 /// Most bytes of events. Above it, the cache forgets the oldest ones.
 const EVENTS_BYTES_MAX: Threshold =
     Threshold { name: "cached event bytes", usual: 2 << 20, smallest: 1 << 10 };
 /// Memory that a key or an event needs besides its keys and values, in bytes.
 pub(super) const OVERHEAD_BYTES: usize = 256;
-/// Most writes that are added at a time. After more, the cache starts empty. Threads that serve timestamps wait for its
-/// lock.
+/// Most writes that are added at a time. After more, the cache starts empty. Threads that serve timestamps
+/// wait for its lock.
 pub(super) const WRITES_MAX: usize = 2_048;
-/// Longest wait of a reader for the lock. Then it reads the disk, because a thread of low priority may hold the lock.
+/// Longest wait of a reader for the lock. Then it reads the disk, because a thread of low priority may hold
+/// the lock.
 const LOCK_WAIT: Duration = Duration::from_micros(500);
 
 pub(super) struct Cache(RwLock<Cached>);
@@ -62,7 +64,8 @@ impl Cache {
         Self(RwLock::new(Cached::empty(revision)))
     }
 
-    /// A key as of a published revision, which is `Some(None)` if it was absent. `None` if only the disk knows it.
+    /// A key as of a published revision, which is `Some(None)` if it was absent. `None` if only the disk
+    /// knows it.
     pub(super) fn get(&self, key: &[u8], at: Revision) -> Option<Option<KeyValue>> {
         let cached = self.0.try_read_for(LOCK_WAIT)?;
         cached.keys.get(key).filter(|cached| cached.since <= at).map(|cached| cached.kv.clone())
@@ -112,7 +115,8 @@ impl Cache {
         drop(cached);
     }
 
-    /// Forgets everything, unless all writes up to this revision were added. Call it before the revision is published.
+    /// Forgets everything, unless all writes up to this revision were added. Call it before the revision is
+    /// published.
     pub(super) fn advance_to(&self, revision: Revision) {
         let mut cached = self.0.write();
         if cached.revision != revision {

@@ -1,5 +1,5 @@
-//! Small key ranges that were read lately, with all their keys. Writes keep them up to date, because TiDB and its tools poll
-//! a few prefixes whose keys change all the time.
+//! Small key ranges that were read lately, with all their keys. Writes keep them up to date, because TiDB and
+//! its tools poll a few prefixes whose keys change all the time.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -13,8 +13,8 @@ use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 
 /// Most ranges. Each write checks all of them.
 const RANGES_MAX: usize = 32;
-/// Most memory of one range. It limits a range to 2,048 keys, which a thread that also serves timestamps counts in a few
-/// microseconds.
+/// Most memory of one range. It limits a range to 2,048 keys, which a thread that also serves timestamps
+/// counts in a few microseconds.
 const RANGE_BYTES_MAX: Threshold =
     Threshold { name: "cached range bytes", usual: 512 << 10, smallest: 1 << 10 };
 
@@ -65,7 +65,8 @@ fn memory(kv: &KeyValue) -> usize {
 }
 
 impl CachedRanges {
-    /// Reads the beginning of a range and counts its other keys. `None` unless a cached range covers it as of `at`.
+    /// Reads the beginning of a range and counts its other keys. `None` unless a cached range covers it as of
+    /// `at`.
     pub(super) fn page(&self, range: &KeyRange, page: PageLimit, at: Revision) -> Option<RangeResult> {
         let cached = self.ranges.iter().find(|cached| cached.since <= at && cached.range.covers(range))?;
         cached.last_use.store(self.next_use(), Relaxed);
@@ -82,7 +83,8 @@ impl CachedRanges {
         Some(result)
     }
 
-    /// Adds a range as of the newest revision. Returns the one that it displaces, which the caller frees outside of its lock.
+    /// Adds a range as of the newest revision. Returns the one that it displaces, which the caller frees
+    /// outside of its lock.
     pub(super) fn insert(&mut self, range: &KeyRange, at: Revision, keys: RangeKeys) -> Option<CachedRange> {
         let bounds_bytes = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
         let keys = RangeKeys { bytes: keys.bytes + bounds_bytes, ..keys };

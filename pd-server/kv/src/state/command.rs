@@ -1,5 +1,5 @@
-//! The commands in the Raft log and the results of applying them. Both are part of the on-disk format, so fields may be
-//! added but never changed.
+//! The commands in the Raft log and the results of applying them. Both are part of the on-disk format, so
+//! fields may be added but never changed.
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,8 +8,8 @@ use super::model::Revision;
 use super::txn::{Txn, TxnResult};
 use super::wire;
 
-/// One entry of the log. The proposer has filled in all times and IDs, because applying must not depend on a clock or
-/// on randomness.
+/// One entry of the log. The proposer has filled in all times and IDs, because applying must not depend on a
+/// clock or on randomness.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StateCommand {
     /// The proposer's term. An entry that is committed in another term is rejected (rule 4).
@@ -34,7 +34,8 @@ pub(crate) enum StateAction {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CommandResult {
-    /// The entry was committed in another term than its proposer's, or after a hand-back. Nothing was changed.
+    /// The entry was committed in another term than its proposer's, or after a hand-back. Nothing was
+    /// changed.
     Fenced {
         asked: u64,
         /// The term in which the entry was committed.
@@ -46,7 +47,8 @@ pub(crate) enum CommandResult {
     Compacted(Revision),
 }
 
-/// A window for timestamps, in nanoseconds of wall time: from `start_ns` (inclusive) to `bound_ns` (exclusive).
+/// A window for timestamps, in nanoseconds of wall time: from `start_ns` (inclusive) to `bound_ns`
+/// (exclusive).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TimestampBound {
     /// No earlier leader has given out a timestamp at or above this.

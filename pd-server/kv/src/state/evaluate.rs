@@ -1,4 +1,5 @@
-//! Evaluates transactions against the newest state. It collects their writes, and does not change the map itself.
+//! Evaluates transactions against the newest state. It collects their writes, and does not change the map
+//! itself.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -20,8 +21,8 @@ pub(super) struct Write {
     pub lease_before: u64,
 }
 
-/// The writes of transactions that are evaluated and not in the map yet. They all go into one batch, because a batch costs
-/// several times as much as a write.
+/// The writes of transactions that are evaluated and not in the map yet. They all go into one batch, because
+/// a batch costs several times as much as a write.
 #[derive(Default)]
 pub(super) struct Unwritten {
     /// In the order of the history.
@@ -39,8 +40,8 @@ impl Unwritten {
     }
 }
 
-/// Evaluates a transaction on top of the map and `unwritten`. Its writes, if there are any, get the next revision and are
-/// added to `unwritten`.
+/// Evaluates a transaction on top of the map and `unwritten`. Its writes, if there are any, get the next
+/// revision and are added to `unwritten`.
 pub(super) fn evaluate(tables: &Tables, unwritten: &mut Unwritten, txn: &Txn) -> Result<TxnResult, KvError> {
     let base = unwritten.revision(tables);
     let mut evaluation = Evaluation { tables, unwritten, base, next_sub: 0 };

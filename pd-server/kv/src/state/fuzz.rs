@@ -24,7 +24,8 @@ fn state_key(data: &[u8]) {
     }
 }
 
-/// Numbers in the replicated state. A number that was read must stay the same after it is written and read again.
+/// Numbers in the replicated state. A number that was read must stay the same after it is written and read
+/// again.
 fn key_number(data: &[u8]) {
     if let Ok(number) = decode_be(data) {
         assert_eq!(encode_be(number), data);

@@ -1,6 +1,6 @@
-//! The directory of the state machine. Each received snapshot is installed into a new generation. Then one atomic step
-//! replaces the pointer to the current generation, so that a crash leaves the old state or the new one, never a
-//! mixture.
+//! The directory of the state machine. Each received snapshot is installed into a new generation. Then one
+//! atomic step replaces the pointer to the current generation, so that a crash leaves the old state or the
+//! new one, never a mixture.
 //!
 //! ```text
 //! <directory>/current   number of the current generation, as text
@@ -18,10 +18,10 @@ pub(super) struct Generations {
 }
 
 impl Generations {
-    /// Opens or creates the directory and returns the number of the current generation. Removes other generations that a
-    /// crash left behind.
+    /// Opens or creates the directory and returns the number of the current generation. Removes other
+    /// generations that a crash left behind.
     pub(super) fn open(directory: PathBuf) -> io::Result<(Self, u64)> {
-        disk::create_folder(&directory)?;
+        disk::create_directory(&directory)?;
         let generations = Self { directory };
         let current = match fs::read_to_string(generations.directory.join(POINTER)) {
             Ok(text) => text.trim().parse().map_err(|_| generations.broken_pointer(&text))?,
@@ -32,7 +32,7 @@ impl Generations {
             Err(error) => return Err(error),
         };
         // The process may have been killed right after the pointer was replaced.
-        disk::sync_folder(&generations.directory)?;
+        disk::sync_directory(&generations.directory)?;
         generations.remove_others(current)?;
         Ok((generations, current))
     }

@@ -17,8 +17,8 @@ pub struct StateHash {
     pub revision: Revision,
 }
 
-/// Computes the checksum. Members remove old versions at different times, so only those count that a reader can see:
-/// the state at `compacted`, and each later write.
+/// Computes the checksum. Members remove old versions at different times, so only those count that a reader
+/// can see: the state at `compacted`, and each later write.
 pub(super) fn of_history(tables: &Tables, compacted: Revision, revision: Revision) -> Result<u32, KvError> {
     let mut hasher = crc32fast::Hasher::new();
     // The last version of the current key that is not after `compacted`.

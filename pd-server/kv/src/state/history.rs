@@ -61,8 +61,8 @@ impl HistoryQuery {
         tables.cache.read_events(self.from, located)?
     }
 
-    /// Reads the events of whole revisions. The result has more than `bytes_max` bytes only if it is a single revision.
-    /// Blocks on the disk.
+    /// Reads the events of whole revisions. The result has more than `bytes_max` bytes only if it is a single
+    /// revision. Blocks on the disk.
     pub(super) fn read(&self, tables: &Tables, bytes_max: usize) -> Result<HistoryRead, KvError> {
         let newest = tables.revision();
         let read = self.read_in(newest, bytes_max, self.stored(tables)?, |(at, key)| {

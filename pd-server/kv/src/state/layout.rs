@@ -5,8 +5,9 @@
 //! d <key, escaped> <rev> <sub>   -> one version of a key: counters and value, or a deletion
 //! r <rev> <sub>                  -> the key that this write changed: the history in order, for watches and compaction
 //! ```
-//! `rev` has 8 bytes and `sub` has 4, both big-endian. `sub` numbers the writes of one revision. Keys are escaped so
-//! that their encoded bytes sort like the keys themselves: a zero byte becomes `00 ff`, and `00 01` ends the key.
+//! `rev` has 8 bytes and `sub` has 4, both big-endian. `sub` numbers the writes of one revision. Keys are
+//! escaped so that their encoded bytes sort like the keys themselves: a zero byte becomes `00 ff`, and
+//! `00 01` ends the key.
 
 use bytes::Bytes;
 use prost::Message;

@@ -26,25 +26,28 @@ use crate::keys;
 const BATCH_WRITES_MAX: usize = cache::WRITES_MAX / 2;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Fewest keys that compaction may remove after one round of applying. Few, so that no entry waits long for it.
+/// Fewest keys that compaction may remove after one round of applying. Few, so that no entry waits long for
+/// it.
 const SWEEP_KEYS_MIN: usize = 400;
 /// The same for the most, after a time without writes.
 const SWEEP_KEYS_MAX: usize = 10_000;
-/// Keys that compaction removes for each write, so that it keeps up with writes of any rate. A write adds three.
+/// Keys that compaction removes for each write, so that it keeps up with writes of any rate. A write adds
+/// three.
 const SWEEP_KEYS_PER_WRITE: usize = 4;
 /// Time without writes for which compaction may remove one more key. The removal takes about a tenth of it.
 const SWEEP_KEY_TIME: Duration = Duration::from_micros(50);
 
-/// How far ahead of the wall clock a bound is raised. A leader that is cut off can give out timestamps for at most this
-/// long.
+/// How far ahead of the wall clock a bound is raised. A leader that is cut off can give out timestamps for at
+/// most this long.
 const BOUND_AHEAD_NS: u64 = 3_000_000_000;
 
-/// Shortest distance between a window's start and its bound. It matters if the wall clock is behind the saved bound.
+/// Shortest distance between a window's start and its bound. It matters if the wall clock is behind the saved
+/// bound.
 pub const BOUND_ROOM_NS: u64 = 200_000_000;
 
-/// Interval between syncs. The Raft log can repeat all changes that are not synced. But a member without others
-/// compares its clock with the last timestamp at the start, and it reads that from the state before the log is
-/// replayed.
+/// Interval between syncs. The Raft log can repeat all changes that are not synced. But a member without
+/// others compares its clock with the last timestamp at the start, and it reads that from the state before
+/// the log is replayed.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct Machine {
@@ -129,8 +132,9 @@ impl Machine {
         Ok(Outcome { output: response.encode(), refused: false })
     }
 
-    /// Applies a change of membership together with the change of the member records. One batch has both, so neither
-    /// exists without the other. If a condition of the transaction does not hold, the change is rejected.
+    /// Applies a change of membership together with the change of the member records. One batch has both, so
+    /// neither exists without the other. If a condition of the transaction does not hold, the change is
+    /// rejected.
     fn apply_change(&mut self, mark: Mark, context: &[u8]) -> io::Result<Outcome> {
         self.write()?;
         match self.records_of_change(context, mark.index, mark.term)? {
@@ -147,8 +151,8 @@ impl Machine {
         Ok(Outcome::default())
     }
 
-    /// The writes that belong to a change of membership, or the reason to reject it. An empty context writes nothing:
-    /// it occurs when the group leaves a joint membership.
+    /// The writes that belong to a change of membership, or the reason to reject it. An empty context writes
+    /// nothing: it occurs when the group leaves a joint membership.
     fn records_of_change(
         &self,
         context: &[u8],
@@ -267,9 +271,9 @@ impl Machine {
         Ok(())
     }
 
-    /// Removes old versions that no readable revision needs, a few at a time. For each write before the start of the
-    /// history, it removes all earlier versions of that key, and the write itself if it is a deletion. This is not part
-    /// of the replicated state, so members may have got to different points.
+    /// Removes old versions that no readable revision needs, a few at a time. For each write before the start
+    /// of the history, it removes all earlier versions of that key, and the write itself if it is a deletion.
+    /// This is not part of the replicated state, so members may have got to different points.
     fn sweep(&mut self) -> Result<(), KvError> {
         let compacted = self.tables.compacted();
         let idle = std::mem::replace(&mut self.swept, Instant::now()).elapsed();
@@ -281,7 +285,8 @@ impl Machine {
         }
         let mut batch = Batch::default();
         let mut removed = 0;
-        // Position of the last write of each key in this round. The batch already removes all versions before it.
+        // Position of the last write of each key in this round. The batch already removes all versions before
+        // it.
         let mut swept = BTreeMap::new();
         for entry in self.tables.history(Revision(0))? {
             let (at, key) = entry?;
@@ -384,8 +389,8 @@ impl StateMachine for Machine {
     }
 }
 
-/// Decodes the command of the entry at `index`. No client can make this fail, because a leader encodes each command
-/// itself and never appends the bytes of a request.
+/// Decodes the command of the entry at `index`. No client can make this fail, because a leader encodes each
+/// command itself and never appends the bytes of a request.
 fn decode(index: u64, data: &[u8]) -> io::Result<StateCommand> {
     StateCommand::decode(data).map_err(|reason| UnknownEntry::error(index, reason))
 }

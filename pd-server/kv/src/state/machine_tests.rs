@@ -370,7 +370,8 @@ fn entries_of_another_term_are_rejected() {
 
 #[test]
 fn an_unknown_entry_is_an_error_and_is_not_recorded_as_applied() {
-    // Bytes that are no protobuf message, a command in field 15, and a transaction with an operation of kind 99.
+    // Bytes that are no protobuf message, a command in field 15, and a transaction with an operation of kind
+    // 99.
     for data in [&b"\xff\xff\xff"[..], b"\x08\x01\x78\x01", b"\x08\x01\x12\x04\x12\x02\x08\x63"] {
         let data = Bytes::from_static(data);
         let change = proto::eraftpb::ConfChangeV2 { context: data.clone(), ..Default::default() };
@@ -542,7 +543,8 @@ fn half_an_entry_is_invisible_and_applying_it_again_mends_it() {
     let (mut machine, view) = Machine::open(dir.path().join("a"), &Arc::default()).unwrap();
     put(&mut machine, 1, "a", "1");
     let seen = image(&machine, &view);
-    // Format 1 of the state could hold this after a crash: versions and history, but neither revision nor mark.
+    // Format 1 of the state could hold this after a crash: versions and history, but neither revision nor
+    // mark.
     let at = Position { revision: Revision(2), sub: 0 };
     let half = KeyVersion { create_revision: 1, version: 2, lease: 0, value: "half".into() };
     let mut batch = disk::Batch::default();
@@ -566,8 +568,8 @@ fn half_an_entry_is_invisible_and_applying_it_again_mends_it() {
     assert_eq!((batch.events.len(), batch.events[0].kv.value.as_ref()), (1, &b"whole"[..]));
 }
 
-/// Written by the first version: `a` was put twice, `b` was put with a lease and deleted, and the history was compacted
-/// at 1.
+/// Written by the first version: `a` was put twice, `b` was put with a lease and deleted, and the history was
+/// compacted at 1.
 const SNAPSHOT_V1: &str = "060801100418010e0a016110012207080110012201310e0a01611002220708011002220132100a016210032209\
      080310011807220131050a01621004022804";
 

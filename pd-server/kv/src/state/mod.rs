@@ -1,9 +1,9 @@
 //! The replicated state: a multi-version key-value machine with etcd's data model.
 //!
-//! Writes go through Raft as transactions and carry the proposer's term. A write of a former leader that is applied in
-//! a later term is rejected. Reads return what this member has applied and published. A reader that needs up-to-date
-//! data must check leadership and call [`Kv::catch_up`] first. A watch is a position in the history, so a slow watcher
-//! costs no memory here.
+//! Writes go through Raft as transactions and carry the proposer's term. A write of a former leader that is
+//! applied in a later term is rejected. Reads return what this member has applied and published. A reader
+//! that needs up-to-date data must check leadership and call [`Kv::catch_up`] first. A watch is a position in
+//! the history, so a slow watcher costs no memory here.
 
 mod attachments;
 mod audited;
@@ -57,14 +57,16 @@ use crate::redaction::user_data;
 /// Most events per call of [`Watch::next`], unless a single revision has more.
 pub(crate) const WATCH_EVENTS_MAX: usize = 1_000;
 
-/// Most bytes of keys and values per call of [`Watch::next`], unless a single revision has more. One value may have
-/// [`TXN_BYTES_MAX`] bytes, and a batch stays in memory until its reader has taken it.
+/// Most bytes of keys and values per call of [`Watch::next`], unless a single revision has more. One value
+/// may have [`TXN_BYTES_MAX`] bytes, and a batch stays in memory until its reader has taken it.
 pub const WATCH_BYTES_MAX: usize = 2 << 20;
 
-/// Longest wait of a read for committed entries. A leader that needs longer is stalled, and is about to be replaced.
+/// Longest wait of a read for committed entries. A leader that needs longer is stalled, and is about to be
+/// replaced.
 const CATCH_UP_MAX: Duration = raft_core::STALL_LIMIT;
 
-/// Read access to the key-value machine, and the source of [`Writer`]s. Dereferences to [`StateView`]. Cheap to clone, and usable from any thread.
+/// Read access to the key-value machine, and the source of [`Writer`]s. Dereferences to [`StateView`]. Cheap
+/// to clone, and usable from any thread.
 #[derive(Clone)]
 pub struct Kv {
     view: StateView,
@@ -124,8 +126,8 @@ pub enum KvError {
 }
 
 impl KvError {
-    /// Leadership was lost, or is about to move, before anything was written. The caller can send the same request to the
-    /// new leader.
+    /// Leadership was lost, or is about to move, before anything was written. The caller can send the same
+    /// request to the new leader.
     pub fn is_leadership_lost(&self) -> bool {
         use ProposeError::{NotLeader, StaleTerm};
         matches!(
@@ -166,7 +168,8 @@ impl Kv {
         Self { view, raft, times: Arc::default(), display_reads: Arc::new(Semaphore::new(DISPLAY_READS_MAX)) }
     }
 
-    /// Waits until this leader has applied every entry that a follower can have applied by now (rule 1, item 11).
+    /// Waits until this leader has applied every entry that a follower can have applied by now (rule 1, item
+    /// 11).
     ///
     /// # Errors
     /// [`KvError::Behind`] if that takes too long.
@@ -179,8 +182,8 @@ impl Kv {
         }
     }
 
-    /// Runs a read on a thread that may block. A read can wait for the disk, and the caller's async threads also serve
-    /// timestamps.
+    /// Runs a read on a thread that may block. A read can wait for the disk, and the caller's async threads
+    /// also serve timestamps.
     pub async fn off_thread<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Self) -> Result<T, KvError> + Send + 'static,
@@ -214,8 +217,8 @@ impl Kv {
     }
 }
 
-/// Runs a long computation on borrowed data. Another thread takes over the other tasks of this one meanwhile, because they
-/// include timestamps.
+/// Runs a long computation on borrowed data. Another thread takes over the other tasks of this one meanwhile,
+/// because they include timestamps.
 pub fn compute_in_place<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-/// Version number of the whole state. It rises by one with each transaction that writes. The empty state has revision
-/// 0.
+/// Version number of the whole state. It rises by one with each transaction that writes. The empty state has
+/// revision 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision(pub u64);
 
@@ -94,8 +94,8 @@ impl KeyRange {
         Self { start, end: None }
     }
 
-    /// Converts etcd's encoding. An empty `range_end` means the single key, and one zero byte means all keys from `key`
-    /// on.
+    /// Converts etcd's encoding. An empty `range_end` means the single key, and one zero byte means all keys
+    /// from `key` on.
     pub fn from_etcd(key: Bytes, range_end: Bytes) -> Self {
         match range_end.as_ref() {
             b"" => Self::single(key),

@@ -1,7 +1,9 @@
-//! A snapshot of the state: every version up to one revision. It is read while the machine applies further entries.
+//! A snapshot of the state: every version up to one revision. It is read while the machine applies further
+//! entries.
 //!
-//! The file is a sequence of messages, each with its length in front: a header, the versions sorted by key, and a
-//! trailer with their number. A file without the trailer is incomplete. The Raft core protects the bytes by checksums.
+//! The file is a sequence of messages, each with its length in front: a header, the versions sorted by key,
+//! and a trailer with their number. A file without the trailer is incomplete. The Raft core protects the
+//! bytes by checksums.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -102,8 +104,8 @@ pub(super) fn install(
         }
         let at = Position { revision: Revision(entry.revision), sub: entry.sub };
         batch.put(layout::data_key(&entry.key, at), entry.version);
-        // Versions at or before the start of the history need this too, because compaction finds old versions through
-        // it.
+        // Versions at or before the start of the history need this too, because compaction finds old versions
+        // through it.
         batch.put(layout::history_key(at), entry.key);
         read += 1;
         in_batch += 1;

@@ -1,8 +1,9 @@
 //! Writes that are too large for one log entry, but must still be applied completely or not at all.
 //!
-//! The leader first stores the writes in parts below a prefix of their own, where they have no effect. One small transaction
-//! then commits them. After that, each part is applied and deleted in one transaction. A new leader finishes this work before
-//! it reads the records: it applies the remaining parts if they are committed, and discards them otherwise.
+//! The leader first stores the writes in parts below a prefix of their own, where they have no effect. One
+//! small transaction then commits them. After that, each part is applied and deleted in one transaction. A
+//! new leader finishes this work before it reads the records: it applies the remaining parts if they are
+//! committed, and discards them otherwise.
 //!
 //! The log contains only plain transactions, so members of all versions keep the same state.
 
@@ -18,8 +19,8 @@ use super::{
     Compare, KeyRange, KeyValue, KvError, Op, PageLimit, Revision, TXN_BYTES_MAX, Txn, TxnResult, Writer,
 };
 
-/// Size of a part in bytes of keys and values. The leader proposes one part at a time, so Raft heartbeats and the bound of
-/// timestamps never wait for more than this.
+/// Size of a part in bytes of keys and values. The leader proposes one part at a time, so Raft heartbeats and
+/// the bound of timestamps never wait for more than this.
 const PART_BYTES: usize = 256 << 10;
 /// Pause before a proposal is repeated because Raft was busy.
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
@@ -36,8 +37,8 @@ impl StagedWrites {
         Self { writer, prefix }
     }
 
-    /// Stores puts and deletions of single keys without applying them. Call [`Self::finish`] first, so that no parts of an
-    /// earlier change are left.
+    /// Stores puts and deletions of single keys without applying them. Call [`Self::finish`] first, so that
+    /// no parts of an earlier change are left.
     pub async fn stage(&self, ops: Vec<Op>) -> Result<(), KvError> {
         for (number, part) in parts(ops)?.into_iter().enumerate() {
             let value = WireTxn::from(&Txn::of(part)).encode_to_vec();
@@ -46,13 +47,14 @@ impl StagedWrites {
         Ok(())
     }
 
-    /// Commits the staged writes together with `txn`, if its conditions hold. Call [`Self::finish`] afterwards in either case.
+    /// Commits the staged writes together with `txn`, if its conditions hold. Call [`Self::finish`]
+    /// afterwards in either case.
     pub async fn commit(&self, txn: Txn) -> Result<TxnResult, KvError> {
         self.write(&txn.then(Op::put(self.commit_key(), ""))).await
     }
 
-    /// Applies the staged writes if they are committed, and discards them otherwise. Returns the number of parts that it has
-    /// applied.
+    /// Applies the staged writes if they are committed, and discards them otherwise. Returns the number of
+    /// parts that it has applied.
     pub async fn finish(&self) -> Result<usize, KvError> {
         let key = self.commit_key();
         let committed = self.writer.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.mod_revision);
@@ -71,7 +73,8 @@ impl StagedWrites {
         Ok(applied)
     }
 
-    /// The transaction that deletes the first remaining part, and applies it if it is committed. Blocks on the disk.
+    /// The transaction that deletes the first remaining part, and applies it if it is committed. Blocks on
+    /// the disk.
     fn next_part(&self, committed: Option<Revision>) -> Result<Option<Txn>, KvError> {
         let (parts, one) = (KeyRange::prefix(self.key("part/")), PageLimit { keys: 1, ..PageLimit::WHOLE });
         let Some(part) = self.writer.first(&parts, one, self.writer.revision())?.pop() else {
@@ -88,7 +91,8 @@ impl StagedWrites {
         Ok(Some(txn))
     }
 
-    /// Proposes a transaction until Raft accepts it, so that only the end of the leader term interrupts a change.
+    /// Proposes a transaction until Raft accepts it, so that only the end of the leader term interrupts a
+    /// change.
     async fn write(&self, txn: &Txn) -> Result<TxnResult, KvError> {
         loop {
             match self.writer.transact(txn.clone()).await {

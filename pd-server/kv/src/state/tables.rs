@@ -21,8 +21,8 @@ use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 /// Memory for cached pages of the map. It is several times as large as the whole state of PD.
 const CACHE_BYTES: usize = 128 << 20;
 
-/// Most versions of one key that a scan reads one by one. Then it looks up the newest one directly, which costs as much
-/// as reading several versions. Most keys have few versions.
+/// Most versions of one key that a scan reads one by one. Then it looks up the newest one directly, which
+/// costs as much as reading several versions. Most keys have few versions.
 const VERSIONS_WALKED_MAX: usize = 16;
 
 /// The map of one generation, and the revisions that are published.
@@ -36,8 +36,8 @@ pub(super) struct Tables {
     pub(super) cache: Cache,
 }
 
-/// A key that existed at a revision, with its version from that time. Neither is decoded yet, because counting needs
-/// no copies.
+/// A key that existed at a revision, with its version from that time. Neither is decoded yet, because
+/// counting needs no copies.
 pub(super) struct FoundKey(Entry);
 
 impl FoundKey {
@@ -79,8 +79,8 @@ impl Tables {
         Ok(tables)
     }
 
-    /// Reads which keys are attached to leases. Call it once the newest revision is published. From then on, each write
-    /// updates them.
+    /// Reads which keys are attached to leases. Call it once the newest revision is published. From then on,
+    /// each write updates them.
     pub(super) fn find_attachments(&self) -> Result<(), KvError> {
         let all = KeyRange { start: Bytes::new(), end: None };
         self.visit(&all, self.revision(), |found| {
@@ -102,8 +102,8 @@ impl Tables {
         self.bound_term.load(Ordering::Acquire)
     }
 
-    /// Makes a written state visible to readers. Sets the start of the history first, so that a reader that sees the
-    /// new revision also sees the new start.
+    /// Makes a written state visible to readers. Sets the start of the history first, so that a reader that
+    /// sees the new revision also sees the new start.
     pub(super) fn publish(&self, revision: Revision, compacted: Revision) {
         self.cache.advance_to(revision);
         self.compacted.store(compacted.0, Ordering::Release);
@@ -134,7 +134,8 @@ impl Tables {
         Ok(self.map.bytes_on_disk()?)
     }
 
-    /// The newest version of a key before the revision of a write. Earlier writes of the same transaction do not count.
+    /// The newest version of a key before the revision of a write. Earlier writes of the same transaction do
+    /// not count.
     pub(super) fn version_before(
         &self,
         key: &Bytes,
@@ -255,8 +256,8 @@ impl Tables {
         Ok(kvs)
     }
 
-    /// Estimates how many bytes of keys and values [`Self::range_at`] would return. The estimate is never too low, and
-    /// no value is copied.
+    /// Estimates how many bytes of keys and values [`Self::range_at`] would return. The estimate is never too
+    /// low, and no value is copied.
     pub(super) fn page_bytes_at(
         &self,
         range: &KeyRange,
@@ -299,7 +300,8 @@ impl Tables {
         }))
     }
 
-    /// All versions of all keys at this moment, in order. Later writes and compactions do not affect the iterator.
+    /// All versions of all keys at this moment, in order. Later writes and compactions do not affect the
+    /// iterator.
     pub(super) fn all_versions(
         &self,
     ) -> Result<impl Iterator<Item = Result<(Bytes, Position, Bytes), KvError>> + Send + use<>, KvError> {

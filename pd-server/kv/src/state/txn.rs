@@ -7,12 +7,12 @@ use bytes::Bytes;
 use super::KvError;
 use super::model::{KeyRange, KeyValue, RangeResult, Revision};
 
-/// Most conditions of one transaction, and most operations in each of its two branches. This is etcd's default, and it
-/// keeps log entries and their batches small.
+/// Most conditions of one transaction, and most operations in each of its two branches. This is etcd's
+/// default, and it keeps log entries and their batches small.
 pub const TXN_OPERATIONS_MAX: usize = 128;
 
-/// Most bytes of keys and values in one transaction. This is etcd's default for a request. Raft heartbeats and
-/// timestamps wait while an entry is written, and with entries of 8 MiB the leader lost its leadership.
+/// Most bytes of keys and values in one transaction. This is etcd's default for a request. Raft heartbeats
+/// and timestamps wait while an entry is written, and with entries of 8 MiB the leader lost its leadership.
 pub const TXN_BYTES_MAX: usize = 3 << 19;
 
 /// Conditions and operations that are evaluated and written atomically, at one revision.
@@ -25,8 +25,8 @@ pub struct Txn {
     pub otherwise: Vec<Op>,
 }
 
-/// A condition on one key. An absent key has create revision, mod revision, version and lease 0. A condition on its
-/// value never holds.
+/// A condition on one key. An absent key has create revision, mod revision, version and lease 0. A condition
+/// on its value never holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compare {
     pub key: Bytes,
@@ -77,7 +77,8 @@ pub enum Op {
         /// Most keys to return, or 0 for all.
         limit: u64,
     },
-    /// Writes a key of another etcd with its lease, its version and the revision that created it, by which elections are decided.
+    /// Writes a key of another etcd with its lease, its version and the revision that created it, by which
+    /// elections are decided.
     Import(KeyValue),
 }
 
@@ -243,8 +244,8 @@ pub fn in_parts(ops: impl IntoIterator<Item = Op>) -> Vec<Vec<Op>> {
     parts
 }
 
-/// Rejects empty keys. As in etcd, a transaction may write a key only once, because otherwise the key's counters would
-/// mean little. Deletions without an end do not count.
+/// Rejects empty keys. As in etcd, a transaction may write a key only once, because otherwise the key's
+/// counters would mean little. Deletions without an end do not count.
 fn check_branch(ops: &[Op]) -> Result<(), KvError> {
     let mut written = BTreeSet::new();
     for op in ops {

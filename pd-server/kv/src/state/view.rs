@@ -41,7 +41,8 @@ pub(super) struct SharedTables {
 pub enum Phase {
     #[default]
     Serving,
-    /// This group serves as PD, but the etcd of the tikv/pd that it replaces still owns the keys of other programs.
+    /// This group serves as PD, but the etcd of the tikv/pd that it replaces still owns the keys of other
+    /// programs.
     OldEtcdServes,
     /// This group has stopped for good, and its state no longer changes.
     HandedBack(Arc<HandedBack>),
@@ -64,8 +65,8 @@ pub struct StateView {
     shared: Arc<SharedTables>,
 }
 
-/// A watch on a range: a cursor in the history. A slow watch costs no memory, and writes outside its range cost it
-/// nothing.
+/// A watch on a range: a cursor in the history. A slow watch costs no memory, and writes outside its range
+/// cost it nothing.
 pub struct Watch {
     view: StateView,
     registration: Registration,
@@ -193,8 +194,8 @@ impl StateView {
         self.read(None, |tables, revision| tables.get_at(&key, revision)).map(|(kv, _)| kv)
     }
 
-    /// Reads a range as of `revision`, or as of the newest one, without the disk. `None` unless the range is one small key
-    /// that was used lately.
+    /// Reads a range as of `revision`, or as of the newest one, without the disk. `None` unless the range is
+    /// one small key that was used lately.
     pub fn cached(&self, range: &KeyRange, revision: Option<Revision>) -> Option<RangeResult> {
         let tables = self.shared.tables.load();
         let newest = tables.revision();
@@ -219,8 +220,8 @@ impl StateView {
         tables.cache.page(range, page, at).map(|found| RangeResult { revision: newest, ..found })
     }
 
-    /// Reads a range as of `revision`, or as of the newest one. `limit` 0 returns all keys. Use that only for ranges
-    /// that are known to be small, and [`Self::page`] for others.
+    /// Reads a range as of `revision`, or as of the newest one. `limit` 0 returns all keys. Use that only for
+    /// ranges that are known to be small, and [`Self::page`] for others.
     ///
     /// # Errors
     /// [`KvError::Compacted`] and [`KvError::Future`] for a revision that cannot be read.
@@ -247,8 +248,8 @@ impl StateView {
         Ok(found)
     }
 
-    /// Estimates how many bytes of keys and values [`Self::page`] would return. The estimate is never too low. Keeps no
-    /// values in memory.
+    /// Estimates how many bytes of keys and values [`Self::page`] would return. The estimate is never too
+    /// low. Keeps no values in memory.
     pub fn page_bytes(
         &self,
         range: &KeyRange,
@@ -259,8 +260,8 @@ impl StateView {
             .map(|(bytes, _)| bytes)
     }
 
-    /// Reads the first keys of a range as of `revision`, up to both limits of the page and at least one. Unlike
-    /// [`Self::page`], it does not count the other keys.
+    /// Reads the first keys of a range as of `revision`, up to both limits of the page and at least one.
+    /// Unlike [`Self::page`], it does not count the other keys.
     pub fn first(
         &self,
         range: &KeyRange,
@@ -295,8 +296,8 @@ impl StateView {
         Ok(oldest.is_none_or(|(at, _)| at.revision >= tables.compacted()))
     }
 
-    /// Computes a checksum of the history up to `revision`, or up to the newest one. Members with the same history have
-    /// the same checksum. Reads the whole state.
+    /// Computes a checksum of the history up to `revision`, or up to the newest one. Members with the same
+    /// history have the same checksum. Reads the whole state.
     pub fn hash(&self, revision: Option<Revision>) -> Result<StateHash, KvError> {
         loop {
             let tables = self.shared.tables.load_full();
@@ -325,7 +326,8 @@ impl StateView {
         self.shared.tables.load().bytes_on_disk()
     }
 
-    /// Watches a range, from a revision on (inclusive), or from the next write on. A revision in the future is allowed.
+    /// Watches a range, from a revision on (inclusive), or from the next write on. A revision in the future
+    /// is allowed.
     ///
     /// # Errors
     /// [`KvError::Compacted`] if `from` is before the start of the history.
@@ -338,14 +340,14 @@ impl StateView {
         Ok(Watch { view: self.clone(), registration, next, prev_kv: true })
     }
 
-    /// The cluster ID, which the first leader chose at random. `None` until this member has it. Read from memory. It
-    /// changes only while the group has no cluster, if it gets that of a lost group.
+    /// The cluster ID, which the first leader chose at random. `None` until this member has it. Read from
+    /// memory. It changes only while the group has no cluster, if it gets that of a lost group.
     pub fn cluster_id(&self) -> Option<u64> {
         Some(self.shared.cluster_id.load(Ordering::Acquire)).filter(|id| *id != 0)
     }
 
-    /// Reads at one revision, and checks afterwards that compaction did not remove it meanwhile. Also returns the
-    /// newest revision.
+    /// Reads at one revision, and checks afterwards that compaction did not remove it meanwhile. Also returns
+    /// the newest revision.
     fn read<T>(
         &self,
         at: Option<Revision>,
@@ -382,7 +384,8 @@ impl Watch {
         self.next
     }
 
-    /// Waits for the next events, up to the limits of [`Self::read_batch`]. Dropping the future loses no events.
+    /// Waits for the next events, up to the limits of [`Self::read_batch`]. Dropping the future loses no
+    /// events.
     ///
     /// # Errors
     /// As [`Self::read_batch`].
@@ -395,10 +398,11 @@ impl Watch {
         }
     }
 
-    /// Like [`Self::next`], but returns `None` once it has returned all events up to `revision`, which this member must
-    /// have applied.
+    /// Like [`Self::next`], but returns `None` once it has returned all events up to `revision`, which this
+    /// member must have applied.
     pub async fn next_until(&mut self, revision: Revision) -> Result<Option<WatchBatch>, KvError> {
-        // Watches learn of a revision after it is published, and before it is announced. The view keeps the sender alive.
+        // Watches learn of a revision after it is published, and before it is announced. The view keeps the
+        // sender alive.
         let _ = self.view.announced().wait_for(|announced| announced.revision >= revision).await;
         while !self.position().has_returned(revision) {
             self.next = self.registration.touched().await.max(self.next);
@@ -409,12 +413,12 @@ impl Watch {
         Ok(None)
     }
 
-    /// Waits until the range has events. Returns the estimated size in bytes of the first revision that has some, which
-    /// is never too low. Dropping the future loses no events.
+    /// Waits until the range has events. Returns the estimated size in bytes of the first revision that has
+    /// some, which is never too low. Dropping the future loses no events.
     ///
     /// # Errors
-    /// As [`Self::read_batch`]. Also [`KvError::Compacted`] if the previous values of this revision are too large. Its reader
-    /// must read the keys again in both cases.
+    /// As [`Self::read_batch`]. Also [`KvError::Compacted`] if the previous values of this revision are too
+    /// large. Its reader must read the keys again in both cases.
     pub async fn ready(&mut self) -> Result<usize, KvError> {
         loop {
             let from = self.registration.touched().await.max(self.next);
@@ -435,13 +439,13 @@ impl Watch {
         }
     }
 
-    /// Reads the events since the last call, in whole revisions: at most [`super::WATCH_EVENTS_MAX`] events and `bytes_max`
-    /// bytes, unless one revision has more. Returns `None` if none of the writes that it read are in the range.
-    /// Dropping the future loses no events.
+    /// Reads the events since the last call, in whole revisions: at most [`super::WATCH_EVENTS_MAX`] events
+    /// and `bytes_max` bytes, unless one revision has more. Returns `None` if none of the writes that it read
+    /// are in the range. Dropping the future loses no events.
     ///
     /// # Errors
-    /// [`KvError::Compacted`] if compaction has overtaken the watch, which is then over. [`KvError::Storage`] if the
-    /// files failed.
+    /// [`KvError::Compacted`] if compaction has overtaken the watch, which is then over. [`KvError::Storage`]
+    /// if the files failed.
     pub async fn read_batch(&mut self, bytes_max: usize) -> Result<Option<WatchBatch>, KvError> {
         let (query, tables) = (self.query(self.next), self.view.shared.tables.load_full());
         let look = match query.read_cached(&tables, bytes_max) {

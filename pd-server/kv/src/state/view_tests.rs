@@ -119,12 +119,12 @@ fn a_watch_does_not_block_its_thread_while_the_disk_hangs() {
     put(&mut machine, 2, "b", "2");
     let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
     // Simulates a disk that hangs: the only thread for reads is blocked.
-    let (answers, hangs) = mpsc::channel::<()>();
+    let (responses, hangs) = mpsc::channel::<()>();
     let hung = runtime.spawn_blocking(move || hangs.recv().is_err());
     runtime.block_on(async {
         assert!(futures::poll!(std::pin::pin!(watch.next())).is_pending(), "the read blocked the thread");
         assert!(futures::poll!(std::pin::pin!(recent.next())).is_ready(), "a new event needs no disk");
-        drop(answers);
+        drop(responses);
         let batch = watch.next().await.unwrap();
         assert_eq!(
             (batch.revision, batch.events.len()),
@@ -201,8 +201,8 @@ fn a_watch_reads_no_previous_values_beyond_the_limit() {
     assert_eq!(all.events.len(), 11, "without previous values, the revision is small");
 }
 
-/// A scan reads the versions of a key one by one. After 16 versions, it looks up the right one and goes on with the
-/// next key. Both ways must give the same result.
+/// A scan reads the versions of a key one by one. After 16 versions, it looks up the right one and goes on
+/// with the next key. Both ways must give the same result.
 #[test]
 fn a_scan_finds_each_key_and_its_version_in_a_long_history() {
     let dir = tempfile::tempdir().unwrap();

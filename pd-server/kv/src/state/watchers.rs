@@ -1,6 +1,6 @@
-//! The registered watches. A write wakes only the watches whose range it changes. Most writes interest no watch
-//! (timestamp bounds, IDs, store heartbeats), and there may be thousands of watches. Most of these watch a single key, and
-//! the same few ranges.
+//! The registered watches. A write wakes only the watches whose range it changes. Most writes interest no
+//! watch (timestamp bounds, IDs, store heartbeats), and there may be thousands of watches. Most of these
+//! watch a single key, and the same few ranges.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,8 +65,8 @@ impl WatchPosition {
 }
 
 impl Watchers {
-    /// Registers a watch for writes from revision `from` on. `newest` returns the newest published revision. The watch
-    /// is notified about later ones.
+    /// Registers a watch for writes from revision `from` on. `newest` returns the newest published revision.
+    /// The watch is notified about later ones.
     pub(super) fn register(
         self: &Arc<Self>,
         range: KeyRange,
@@ -118,7 +118,8 @@ impl WatchedRange {
     fn touch(&self, new: UnreadRevisions) {
         let mut unread = self.unread.lock();
         let before = unread.unwrap_or(new);
-        // Several revisions are published together. A watch that has just registered already knows the last of them.
+        // Several revisions are published together. A watch that has just registered already knows the last
+        // of them.
         *unread = Some(UnreadRevisions { first: before.first, last: before.last.max(new.last) });
         self.touched.notify_one();
     }
@@ -133,7 +134,8 @@ impl Registration {
         WatchPosition(Arc::clone(&self.watched))
     }
 
-    /// Waits until the range may have changed. Returns the first revision that may have done so and was not read yet.
+    /// Waits until the range may have changed. Returns the first revision that may have done so and was not
+    /// read yet.
     pub(super) async fn touched(&self) -> Revision {
         loop {
             if let Some(unread) = *self.watched.unread.lock() {

@@ -14,8 +14,8 @@ use crate::PD_GROUP;
 use crate::audit_record::AuditRecord;
 use crate::term::Term;
 
-/// The only way to change the state. Each write is fenced by the leader's term and noted in the audit record of the request
-/// that it belongs to. Dereferences to [`Kv`] for reads, and is cheap to clone.
+/// The only way to change the state. Each write is fenced by the leader's term and noted in the audit record
+/// of the request that it belongs to. Dereferences to [`Kv`] for reads, and is cheap to clone.
 #[derive(Clone)]
 pub struct Writer {
     kv: Kv,
@@ -52,21 +52,21 @@ impl Writer {
     /// Proposes a transaction and waits until this member has applied it.
     ///
     /// # Errors
-    /// The transaction is invalid, leadership was lost, or the term is over. The transaction may still be applied after
-    /// [`raft_core::ProposeError::Unknown`], and only then.
+    /// The transaction is invalid, leadership was lost, or the term is over. The transaction may still be
+    /// applied after [`raft_core::ProposeError::Unknown`], and only then.
     pub async fn txn(&self, txn: Txn) -> Result<TxnResult, KvError> {
         txn.check()?;
         self.transact(txn).await
     }
 
-    /// Executes operations that the leader itself has put together, at one revision. Unlike [`Self::txn`], it does not
-    /// limit their number and size, so the caller must do that.
+    /// Executes operations that the leader itself has put together, at one revision. Unlike [`Self::txn`], it
+    /// does not limit their number and size, so the caller must do that.
     pub async fn run(&self, ops: Vec<Op>) -> Result<TxnResult, KvError> {
         self.transact(Txn::of(ops)).await
     }
 
-    /// Like [`Self::txn`], but with any number of conditions and operations. Their size is limited all the same. The caller
-    /// must not write a key twice.
+    /// Like [`Self::txn`], but with any number of conditions and operations. Their size is limited all the
+    /// same. The caller must not write a key twice.
     pub async fn long_txn(&self, txn: Txn) -> Result<TxnResult, KvError> {
         let bytes = txn.bytes();
         if bytes > TXN_BYTES_MAX {
@@ -97,8 +97,8 @@ impl Writer {
         self.txn(Txn::of(vec![Op::put(key, value)])).await
     }
 
-    /// Removes the history before `revision`. Reads at `revision` and watches after it stay possible. Returns the new
-    /// start of the history, which is never after the newest revision and never before the old start.
+    /// Removes the history before `revision`. Reads at `revision` and watches after it stay possible. Returns
+    /// the new start of the history, which is never after the newest revision and never before the old start.
     pub async fn compact(&self, revision: Revision) -> Result<Revision, KvError> {
         match self.propose(StateAction::Compact(revision)).await? {
             CommandResult::Compacted(start) => Ok(start),
@@ -106,8 +106,8 @@ impl Writer {
         }
     }
 
-    /// Raises the newest revision to `revision`, if it is lower. Watches that start earlier end with an error, as after
-    /// [`Self::compact`].
+    /// Raises the newest revision to `revision`, if it is lower. Watches that start earlier end with an
+    /// error, as after [`Self::compact`].
     pub async fn raise_revision(&self, revision: Revision) -> Result<(), KvError> {
         match self.propose(StateAction::RaiseRevision(revision)).await? {
             CommandResult::Compacted(_) => Ok(()),
@@ -123,11 +123,13 @@ impl Writer {
         }
     }
 
-    /// Changes the membership of the group and the member records, either both or neither, and waits until this member has
-    /// applied that. More than one change starts a joint membership, and an empty list leaves it.
+    /// Changes the membership of the group and the member records, either both or neither, and waits until
+    /// this member has applied that. More than one change starts a joint membership, and an empty list leaves
+    /// it.
     ///
     /// # Errors
-    /// As [`Self::txn`], and [`raft_core::ProposeError::Refused`] if a condition of the transaction does not hold.
+    /// As [`Self::txn`], and [`raft_core::ProposeError::Refused`] if a condition of the transaction does not
+    /// hold.
     pub async fn change_members(
         &self,
         changes: Vec<ConfChangeSingle>,
@@ -156,8 +158,8 @@ impl Writer {
     }
 }
 
-/// Runs a write in its own task, so that it completes even if the client disconnects. A write that is dropped would release
-/// its locks before it is applied.
+/// Runs a write in its own task, so that it completes even if the client disconnects. A write that is dropped
+/// would release its locks before it is applied.
 pub async fn run_to_completion<T: Send + 'static>(
     change: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, KvError> {

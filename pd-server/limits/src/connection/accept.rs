@@ -14,8 +14,8 @@ pub struct Accepting {
 }
 
 impl Accepting {
-    /// Waits for the next connection, without a time limit. `TCP_NODELAY` is set, because otherwise a small message
-    /// waits for the acknowledgement of the one before, which costs 40 ms.
+    /// Waits for the next connection, without a time limit. `TCP_NODELAY` is set, because otherwise a small
+    /// message waits for the acknowledgement of the one before, which costs 40 ms.
     pub async fn next(&mut self, listener: &TcpListener) -> TcpStream {
         loop {
             let accepted = listener.accept().await.and_then(|(stream, _)| {

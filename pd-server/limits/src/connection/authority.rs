@@ -1,9 +1,11 @@
-//! Repairs the `:authority` of HTTP/2 clients that send a whole URL in it, as etcd's client 3.4 does for `Maintenance`
-//! calls. Go servers accept any text there, but the `h2` crate resets the stream before a handler sees the request.
+//! Repairs the `:authority` of HTTP/2 clients that send a whole URL in it, as etcd's client 3.4 does for
+//! `Maintenance` calls. Go servers accept any text there, but the `h2` crate resets the stream before a
+//! handler sees the request.
 //!
-//! The repair turns `http://host:2379/` into `httpx--host:2379-`, which is a valid authority that no handler reads. Each
-//! new character has a Huffman code of the same length as the old one, so frame lengths and the sizes in HPACK's dynamic
-//! table (RFC 7541) stay the same. Whatever is malformed passes unchanged, for `h2` to reject.
+//! The repair turns `http://host:2379/` into `httpx--host:2379-`, which is a valid authority that no handler
+//! reads. Each new character has a Huffman code of the same length as the old one, so frame lengths and the
+//! sizes in HPACK's dynamic table (RFC 7541) stay the same. Whatever is malformed passes unchanged, for `h2`
+//! to reject.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -30,7 +32,8 @@ struct Alphabet {
     x: Code,
     slash: Code,
     hyphen: Code,
-    /// Returns the length in bits of the code that begins with these 16 bits, if a URL can contain its character.
+    /// Returns the length in bits of the code that begins with these 16 bits, if a URL can contain its
+    /// character.
     code_length: fn(u16) -> Option<usize>,
 }
 
@@ -62,7 +65,8 @@ const HUFFMAN: Alphabet = Alphabet {
     },
 };
 
-/// A connection whose requests are repaired. If its first request needs no repair, all later bytes pass uninspected.
+/// A connection whose requests are repaired. If its first request needs no repair, all later bytes pass
+/// uninspected.
 pub struct AuthorityRepair<S> {
     stream: S,
     stage: Stage,
@@ -86,8 +90,8 @@ impl<S> AuthorityRepair<S> {
         Self { stream, stage: Stage::Preface, received: BytesMut::new(), cleared: 0 }
     }
 
-    /// Inspects the preface or the frame at the start of `received`. Returns how many bytes may pass, or `None` if more
-    /// must arrive first.
+    /// Inspects the preface or the frame at the start of `received`. Returns how many bytes may pass, or
+    /// `None` if more must arrive first.
     fn inspect(&mut self) -> Option<usize> {
         if self.stage == Stage::Preface {
             if self.received.starts_with(PREFACE) {
@@ -195,7 +199,8 @@ fn repair_url(text: &mut [u8], alphabet: &Alphabet) -> Option<()> {
     Some(())
 }
 
-/// The 16 bits from the bit `at` on. Past the end of the text they are ones, like the padding of a Huffman string.
+/// The 16 bits from the bit `at` on. Past the end of the text they are ones, like the padding of a Huffman
+/// string.
 fn bits_at(text: &[u8], at: usize) -> u16 {
     let byte = |offset: usize| text.get(at / 8 + offset).copied().unwrap_or(0xff);
     let [high, low, ..] = (u32::from_be_bytes([byte(0), byte(1), byte(2), 0]) << (at % 8)).to_be_bytes();

@@ -2,8 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the limit as far as this process may, and returns it. The limit that a shell or a container engine sets at
-/// first is often about 1,000, a small part of what it allows.
+/// Raises the limit as far as this process may, and returns it. The limit that a shell or a container engine
+/// sets at first is often about 1,000, a small part of what it allows.
 pub fn take_all() -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raised = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });

@@ -1,6 +1,6 @@
-//! The start of a connection. HTTP/2 starts with a fixed preface. Until the received bytes show whether the client uses
-//! HTTP/1 or HTTP/2, the timeouts of neither apply. Without the limit here, a client that sends nothing, or too little,
-//! could keep its connection forever.
+//! The start of a connection. HTTP/2 starts with a fixed preface. Until the received bytes show whether the
+//! client uses HTTP/1 or HTTP/2, the timeouts of neither apply. Without the limit here, a client that sends
+//! nothing, or too little, could keep its connection forever.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

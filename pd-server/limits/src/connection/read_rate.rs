@@ -1,6 +1,6 @@
-//! Closes connections to clients that are too slow. A client must read a minimum of the data that waits for it.
-//! Otherwise it could keep this data in the server's memory as long as it likes. A client that does not show which
-//! protocol it uses loses its connection, too.
+//! Closes connections to clients that are too slow. A client must read a minimum of the data that waits for
+//! it. Otherwise it could keep this data in the server's memory as long as it likes. A client that does not
+//! show which protocol it uses loses its connection, too.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -75,8 +75,8 @@ impl<S> MinReadRate<S> {
         }
     }
 
-    /// Checks the result of a flush or of the end of the stream. With TLS, the last part of the data waits in the stream, and
-    /// no write shows that the client does not read it.
+    /// Checks the result of a flush or of the end of the stream. With TLS, the last part of the data waits in
+    /// the stream, and no write shows that the client does not read it.
     fn check_flush(&mut self, cx: &mut Context<'_>, done: Poll<io::Result<()>>) -> Poll<io::Result<()>> {
         if done.is_pending() {
             return self.check_write(cx, 0, Poll::Pending).map_ok(|_| ());

@@ -9,12 +9,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use parking_lot::Mutex;
 use raft_core::BootTime;
 
-/// A host that has not called for this many seconds does not reach this member. A store sends a heartbeat every 10 s.
+/// A host that has not called for this many seconds does not reach this member. A store sends a heartbeat
+/// every 10 s.
 pub(super) const SILENCE_S: u64 = 12;
 /// A client that finds its leader stops asking followers sooner than this.
 const SEEKING_S_MIN: u64 = 3;
-/// A search is reported for this long. The last report must expire well within [`SILENCE_S`], or a host that has stopped
-/// would look like one that is cut off from the leader.
+/// A search is reported for this long. The last report must expire well within [`SILENCE_S`], or a host that
+/// has stopped would look like one that is cut off from the leader.
 const REPORTED_S: u64 = 4;
 /// Further hosts are not counted.
 const HOSTS_MAX: usize = 4_096;
@@ -73,7 +74,8 @@ impl Callers {
         self.0.lock().iter().filter(|(_, caller)| caller.is_active(now)).map(|(host, _)| *host).collect()
     }
 
-    /// The hosts that keep looking for the leader here. `localhost` is left out, because it is another host for the leader.
+    /// The hosts that keep looking for the leader here. `localhost` is left out, because it is another host
+    /// for the leader.
     pub fn seeking(&self, now: BootTime) -> Vec<IpAddr> {
         let is_local = |host: &IpAddr| *host == Ipv4Addr::LOCALHOST || *host == Ipv6Addr::LOCALHOST;
         let hosts = self.0.lock();

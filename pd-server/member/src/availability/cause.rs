@@ -9,7 +9,8 @@ use super::probation;
 
 /// A shorter freeze costs no lease.
 const FROZEN_MS_MIN: u64 = 200;
-/// A shorter wait for the disk costs neither the lease nor the leadership. The margin covers a write that was waiting before it.
+/// A shorter wait for the disk costs neither the lease nor the leadership. The margin covers a write that was
+/// waiting before it.
 const DISK_MS_MIN: u64 = STALL_LIMIT.as_millis() as u64 - 500;
 
 /// Why there was an election or a pause.
@@ -17,7 +18,8 @@ const DISK_MS_MIN: u64 = STALL_LIMIT.as_millis() as u64 - 500;
 pub struct Cause {
     /// Completes the word "because".
     pub text: String,
-    /// When the former leader says that it lost its office, in ms since 1970. A successor that was frozen has noticed it too late.
+    /// When the former leader says that it lost its office, in ms since 1970. A successor that was frozen has
+    /// noticed it too late.
     pub deposed_at_ms: Option<u64>,
     /// The probation for the former leader. `None` if nothing has failed.
     pub(super) probation: Option<Duration>,
@@ -86,7 +88,8 @@ impl Cause {
         }
     }
 
-    /// A leader has lost its lease or its office, after `silence` without a quorum. It comes first among the witnesses.
+    /// A leader has lost its lease or its office, after `silence` without a quorum. It comes first among the
+    /// witnesses.
     pub(super) fn of_outage(witnesses: &[Witness], silence: Duration, round_trip: Duration) -> Self {
         let silence = seconds(millis(silence));
         let mut faults = witnesses.iter().map(|witness| own_fault(witness, &silence));

@@ -1,7 +1,8 @@
 //! Moves leadership away from a member that its peers reach and its clients do not.
 //!
-//! Silence alone proves nothing, because all stores may be down. But clients that cannot reach their leader keep asking the
-//! followers for it. Leadership moves only if one follower hears more such hosts than the leader serves.
+//! Silence alone proves nothing, because all stores may be down. But clients that cannot reach their leader
+//! keep asking the followers for it. Leadership moves only if one follower hears more such hosts than the
+//! leader serves.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -23,8 +24,8 @@ use crate::{MemberId, Membership};
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A follower that has not repeated its report for this long has no seekers any more.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
-/// After a member has given up leadership for this reason, it does not leave any clients again for this long, in case the
-/// evidence misleads.
+/// After a member has given up leadership for this reason, it does not leave any clients again for this long,
+/// in case the evidence misleads.
 const REST: Duration = Duration::from_secs(300);
 /// The pause after a transfer that has failed.
 const RETRY: Duration = Duration::from_secs(5);
@@ -50,7 +51,8 @@ impl Seekers {
         self.reports.insert(member, (now, hosts));
     }
 
-    /// The followers that would serve more hosts than the leader does, each with those hosts. The best comes first.
+    /// The followers that would serve more hosts than the leader does, each with those hosts. The best comes
+    /// first.
     fn better_leaders(&self, served: &[IpAddr], now: Instant) -> Vec<(MemberId, Vec<IpAddr>)> {
         let judges = self.judges_from.is_some_and(|from| now >= from);
         let recent = self.reports.iter().filter(|(_, (at, _))| judges && now - *at <= REPORT_AGE_MAX);

@@ -64,7 +64,8 @@ impl Membership {
             _ => 0,
         };
         let deposed_at_ms = now_ms().checked_sub(deposed_ms).filter(|_| deposed_ms > 0);
-        // A leader that wins again, or that stepped down before it was missed, may itself have missed the others.
+        // A leader that wins again, or that stepped down before it was missed, may itself have missed the
+        // others.
         if former == own || deposed_ms > millis(BootTime::now().since(heard)) {
             let voters = self.status().conf_state.voters.into_iter().map(MemberId);
             witnesses.extend(self.ask_all(voters.filter(|id| ![former, own].contains(id)), heard).await);

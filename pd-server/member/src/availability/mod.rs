@@ -2,7 +2,8 @@
 //!
 //! - `cause` names the reason for an election or a pause, from what `inquiry` learns from the members.
 //! - `cut_off` moves leadership away from a member that clients do not reach, as `callers` shows.
-//! - `priorities` moves it to the member that the operator prefers, unless that one is on `probation` after a failure.
+//! - `priorities` moves it to the member that the operator prefers, unless that one is on `probation` after a
+//!   failure.
 
 mod callers;
 mod cause;

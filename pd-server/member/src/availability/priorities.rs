@@ -17,14 +17,15 @@ use crate::{MemberId, Membership};
 /// The name of the record with the [`Probations`].
 const RECORD: &str = "probations";
 
-/// How long a leader serves before it considers priorities. A member that is stopping transfers its leadership first,
-/// and must not get it back while it shuts down.
+/// How long a leader serves before it considers priorities. A member that is stopping transfers its
+/// leadership first, and must not get it back while it shuts down.
 const PRIORITY_AFTER: Duration = Duration::from_secs(3);
 
 /// How often a leader looks at the other members.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A longer silence breaks the contact that a member on probation must show. It is longer than the hiccups of a busy machine.
+/// A longer silence breaks the contact that a member on probation must show. It is longer than the hiccups of
+/// a busy machine.
 const CONTACT_GAP_MS_MAX: u64 = 500;
 
 /// Pause after a failed leadership transfer.

@@ -1,4 +1,5 @@
-//! A member that has lost leadership through a failure must prove itself before its priority brings leadership back.
+//! A member that has lost leadership through a failure must prove itself before its priority brings
+//! leadership back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

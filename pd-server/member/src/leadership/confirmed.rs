@@ -5,8 +5,8 @@ use raft_core::{BootTime, Lease};
 
 use super::{Leadership, NotLeader};
 
-/// A response that this member may send as the leader. Only the check of the lease makes one. So no handler can send what
-/// a former leader has read.
+/// A response that this member may send as the leader. Only the check of the lease makes one. So no handler
+/// can send what a former leader has read.
 pub struct Confirmed<T>(T);
 
 impl<T> Confirmed<T> {
@@ -17,8 +17,8 @@ impl<T> Confirmed<T> {
 }
 
 impl Leadership {
-    /// Confirms a response if this member still leads in `term`. Call it after the state was read. Waits for the lease
-    /// as [`Leadership::serve`] does.
+    /// Confirms a response if this member still leads in `term`. Call it after the state was read. Waits for
+    /// the lease as [`Leadership::serve`] does.
     pub async fn confirm<T>(&self, term: Term, response: T) -> Result<Confirmed<T>, NotLeader> {
         confirmed(self.serve().await, term, response)
     }
@@ -29,10 +29,11 @@ impl Leadership {
     }
 }
 
-/// The check of the lease: whether this member holds it for `term`. The caller must have read `now` just before.
+/// The check of the lease: whether this member holds it for `term`. The caller must have read `now` just
+/// before.
 ///
-/// Timestamps call this directly. They have their term and the time already, so [`Leadership::check`] would cost them
-/// another lock and another reading of the clock.
+/// Timestamps call this directly. They have their term and the time already, so [`Leadership::check`] would
+/// cost them another lock and another reading of the clock.
 pub fn lease_holds(lease: &Lease, term: Term, now: BootTime) -> bool {
     lease.check(now) == Some(term.0)
 }

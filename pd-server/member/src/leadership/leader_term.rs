@@ -1,4 +1,5 @@
-//! The tasks of a leader in its term. The leader first becomes ready to serve, and then runs its periodic tasks.
+//! The tasks of a leader in its term. The leader first becomes ready to serve, and then runs its periodic
+//! tasks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -23,11 +24,12 @@ use crate::migration::Migration;
 use crate::migration::inheritance::Origin;
 use crate::{Members, Membership};
 
-/// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so that one or
-/// two slow writes do no harm.
+/// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so
+/// that one or two slow writes do no harm.
 const BOUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// The system clock counts as set back if it loses more than this between two bounds, in ms. NTP slews it by far less.
+/// The system clock counts as set back if it loses more than this between two bounds, in ms. NTP slews it by
+/// far less.
 const SETBACK_MS_MIN: i128 = 150;
 
 /// Pause before a failed write is tried again. If leadership is lost, the whole task is dropped.
@@ -45,7 +47,8 @@ const HISTORY_KEPT: Duration = Duration::from_secs(60 * 60);
 /// Interval at which old history is removed.
 const COMPACTION_PAUSE: Duration = Duration::from_secs(5 * 60);
 
-/// Configuration of the clients' resource control, as tikv/pd writes it at its start. Clients wait until it exists.
+/// Configuration of the clients' resource control, as tikv/pd writes it at its start. Clients wait until it
+/// exists.
 const CONTROLLER: &str = concat!(
     r#"{"degraded-mode-wait-duration":"0s","ltb-max-wait-duration":"30s","ltb-token-rpc-max-delay":"1s","#,
     r#""request-unit":{"read-base-cost":0.125,"read-per-batch-base-cost":0.5,"#,
@@ -76,7 +79,8 @@ impl LeaderTerm {
             self.leadership.set_ready(self.term);
             self.log_election();
             tokio::select! {
-                // Checks the cluster ID first, so that no timestamp bound of the old ID takes effect after the change.
+                // Checks the cluster ID first, so that no timestamp bound of the old ID takes effect after
+                // the change.
                 biased;
                 () = self.cluster_id_changed(&keys) => {}
                 () = self.keep_all(&keys, window) => return,
@@ -120,8 +124,8 @@ impl LeaderTerm {
         );
     }
 
-    /// Resolves when the group has another cluster ID than that of `keys`. This happens when a new group gets the ID of
-    /// a lost one.
+    /// Resolves when the group has another cluster ID than that of `keys`. This happens when a new group gets
+    /// the ID of a lost one.
     async fn cluster_id_changed(&self, keys: &Keys) {
         let mut changed = self.writer.config_changed();
         while self.writer.cluster_id().map(Keys::new).as_ref() == Some(keys) {
@@ -132,9 +136,10 @@ impl LeaderTerm {
         }
     }
 
-    /// Waits until the clocks of a majority are known. Otherwise, a wrong clock of this member could get into the
-    /// timestamp bound, which never goes back (rule 6). A member that has run for a while knows the clocks. A member
-    /// that has just started learns them in its handshakes, and a leader has reached a majority of the others.
+    /// Waits until the clocks of a majority are known. Otherwise, a wrong clock of this member could get into
+    /// the timestamp bound, which never goes back (rule 6). A member that has run for a while knows the
+    /// clocks. A member that has just started learns them in its handshakes, and a leader has reached a
+    /// majority of the others.
     async fn compare_clocks(&self) {
         let voters = self.leadership.status.borrow().conf_state.voters.len();
         while timeout(CLOCKS_TIMEOUT, self.clock.compared(voters)).await.is_err() {
@@ -142,9 +147,9 @@ impl LeaderTerm {
         }
     }
 
-    /// Prepares this member to serve. The order matters. The cluster ID comes first, because it is part of the keys.
-    /// Then comes the bound, from which this member may allocate timestamps. The records that clients wait for must
-    /// exist before clients learn of this leader.
+    /// Prepares this member to serve. The order matters. The cluster ID comes first, because it is part of
+    /// the keys. Then comes the bound, from which this member may allocate timestamps. The records that
+    /// clients wait for must exist before clients learn of this leader.
     async fn prepare(&self) -> Result<(Keys, TimestampWindow), KvError> {
         let cluster_id = match self.writer.cluster_id() {
             Some(id) => id,
@@ -168,8 +173,8 @@ impl LeaderTerm {
         Ok((keys, TimestampWindow::new(self.term.0, bound)))
     }
 
-    /// Draws a cluster ID, or takes over a cluster of tikv/pd. If the log already has an ID that this member has not
-    /// applied yet, that ID stays.
+    /// Draws a cluster ID, or takes over a cluster of tikv/pd. If the log already has an ID that this member
+    /// has not applied yet, that ID stays.
     async fn draw_cluster_id(&self) -> Result<u64, KvError> {
         let no_id = || KvError::Storage("the cluster ID cannot be read".into());
         let drawn = match &self.leadership.origin {
@@ -179,8 +184,8 @@ impl LeaderTerm {
             }
             Origin::Snapshot(restored) => self.write_restored(restored).await?,
             Origin::Unreadable(reason) => {
-                // Once this empty transaction is applied, this member knows whether an earlier start has written the
-                // cluster ID.
+                // Once this empty transaction is applied, this member knows whether an earlier start has
+                // written the cluster ID.
                 let nothing = Txn::default().when(Compare::absent(keys::CLUSTER_ID));
                 if self.writer.txn(nothing).await?.succeeded {
                     warn!(reason, "no cluster yet: start this member again once the old one can be read");
@@ -210,8 +215,9 @@ impl LeaderTerm {
         self.writer.cluster_id().ok_or_else(no_id)
     }
 
-    /// Prepares the state for the records of an old group, and returns false if this group already has a cluster. Revisions
-    /// continue at `first`, because clients that watch from a revision of the old group would otherwise miss changes.
+    /// Prepares the state for the records of an old group, and returns false if this group already has a
+    /// cluster. Revisions continue at `first`, because clients that watch from a revision of the old group
+    /// would otherwise miss changes.
     async fn begin_copy(&self, first: Revision) -> Result<bool, KvError> {
         // An interrupted copy may have left records that the source has deleted since.
         let clear = Op::Delete { range: KeyRange::prefix(""), prev_kv: false };
@@ -224,8 +230,8 @@ impl LeaderTerm {
         Ok(is_new)
     }
 
-    /// Writes the records of a snapshot, and returns its cluster ID. That is written last, so an interrupted start writes
-    /// all records again.
+    /// Writes the records of a snapshot, and returns its cluster ID. That is written last, so an interrupted
+    /// start writes all records again.
     async fn write_restored(&self, restored: &RestoredSnapshot) -> Result<u64, KvError> {
         let failed = |error: std::io::Error| {
             warn!(path = %restored.path().display(), %error, "no cluster yet: the snapshot cannot be read");
@@ -268,7 +274,8 @@ impl LeaderTerm {
             last = now;
             // Wait for whichever comes first.
             let _ = timeout(pause, self.tso.bound_wanted()).await;
-            // Each raise grants this much time, so more of them would let a flood of requests run ahead of the clock.
+            // Each raise grants this much time, so more of them would let a flood of requests run ahead of
+            // the clock.
             sleep(Duration::from_nanos(BOUND_ROOM_NS).saturating_sub(raised.elapsed())).await;
             raised = Instant::now();
             pause = match self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await {
@@ -286,8 +293,8 @@ impl LeaderTerm {
         }
     }
 
-    /// Writes what members report about themselves. For this member it does so immediately, for the others after their
-    /// handshake.
+    /// Writes what members report about themselves. For this member it does so immediately, for the others
+    /// after their handshake.
     async fn keep_records(&self, keys: &Keys) {
         let mut changed = self.members.directory().changed();
         let mut leader_written = false;

@@ -35,8 +35,8 @@ use crate::migration::Migration;
 use crate::migration::inheritance::Origin;
 use crate::{Member, MemberId, Members, Membership};
 
-/// Longest time for which a call that needs a leader waits while this member leads and is not ready (rule 10). Stock
-/// clients have few retries, and a new leader is ready within one round trip.
+/// Longest time for which a call that needs a leader waits while this member leads and is not ready (rule
+/// 10). Stock clients have few retries, and a new leader is ready within one round trip.
 pub const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A member names its leader without waiting if it has received a heartbeat within this time.
@@ -47,19 +47,19 @@ const LEADER_SILENCE_MAX: Duration = Duration::from_secs(1);
 /// Longest time for which a member waits for a leader that it can name.
 pub(crate) const NAME_LEADER_WAIT: Duration = Duration::from_millis(800);
 
-/// Interval at which waiting calls check the lease and the age of the last heartbeat. Nothing wakes them when these
-/// change.
+/// Interval at which waiting calls check the lease and the age of the last heartbeat. Nothing wakes them when
+/// these change.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// Longest time for which a stopping leader tries to transfer leadership. After that, an election is faster.
 const RESIGN_MAX: Duration = Duration::from_millis(600);
 
-/// Longest time for which a transfer is tried that an administrator has requested. raft-core pauses for one election
-/// timeout after each transfer.
+/// Longest time for which a transfer is tried that an administrator has requested. raft-core pauses for one
+/// election timeout after each transfer.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
 
-/// Longest wait after a transfer until the new leader can serve. So clients that ask this member learn of the new
-/// leader.
+/// Longest wait after a transfer until the new leader can serve. So clients that ask this member learn of the
+/// new leader.
 const TRANSFEREE_READY_MAX: Duration = Duration::from_millis(200);
 
 /// This member's current view of leadership.
@@ -69,13 +69,16 @@ pub struct LeadershipState {
     /// The leader of `term` in Raft, ready or not.
     pub leader: Option<Member>,
     pub leading: bool,
-    /// This member leads, and its first timestamp bound of this term is applied. Its lease must still be checked.
+    /// This member leads, and its first timestamp bound of this term is applied. Its lease must still be
+    /// checked.
     pub ready: bool,
-    /// This member gives out no more timestamps after a hand-back. It follows a moment after [`Phase::HandedBack`].
+    /// This member gives out no more timestamps after a hand-back. It follows a moment after
+    /// [`Phase::HandedBack`].
     pub has_retired: bool,
 }
 
-/// Rejects a request that only the leader can serve. Clients look for this text, so it is part of the protocol.
+/// Rejects a request that only the leader can serve. Clients look for this text, so it is part of the
+/// protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not leader")]
 pub struct NotLeader;
@@ -92,7 +95,8 @@ pub enum TransferError {
     NotLeader(#[from] NotLeader),
     #[error("no other member votes")]
     NoTransferee,
-    /// No member took over. The text is the last refusal of raft-core, or what speaks against the requested member.
+    /// No member took over. The text is the last refusal of raft-core, or what speaks against the requested
+    /// member.
     #[error("{0}")]
     NotTaken(String),
 }
@@ -108,8 +112,8 @@ pub struct Leadership {
     members: Members,
     /// The source of the cluster's data for the first leader.
     origin: Origin,
-    /// Revisions of the time in which this member led, with the time of each. They survive a change of the leader, because
-    /// otherwise no history would ever be old enough if leaders change often.
+    /// Revisions of the time in which this member led, with the time of each. They survive a change of the
+    /// leader, because otherwise no history would ever be old enough if leaders change often.
     past: Arc<Mutex<VecDeque<(Instant, Revision)>>>,
     /// The last leader that has lost its office, and when this member last heard it.
     predecessor: Arc<Mutex<Option<(MemberId, BootTime)>>>,
@@ -165,7 +169,8 @@ impl Leadership {
         self.state.borrow().leading
     }
 
-    /// Whether another member leads and has sent a message recently. A learner never campaigns, so Raft keeps naming its dead leader.
+    /// Whether another member leads and has sent a message recently. A learner never campaigns, so Raft keeps
+    /// naming its dead leader.
     pub fn hears_leader(&self) -> bool {
         let is_recent = |at: BootTime| at + LEADER_SILENCE_MAX >= BootTime::now();
         self.state.borrow().leader.is_some() && self.raft.leader_heard(PD_GROUP).is_some_and(is_recent)
@@ -181,14 +186,15 @@ impl Leadership {
         self.state.borrow().term
     }
 
-    /// Reports each change. A loss of leadership is reported immediately, so that receivers drop what belongs to the term.
+    /// Reports each change. A loss of leadership is reported immediately, so that receivers drop what belongs
+    /// to the term.
     pub fn subscribe(&self) -> watch::Receiver<LeadershipState> {
         self.state.subscribe()
     }
 
-    /// The term in which this member may respond now, because it is ready and holds its lease. This reads the clock. The
-    /// caller must take its requests first, then call this, and then respond. It must not admit requests after the check
-    /// (rule 1, item 10).
+    /// The term in which this member may respond now, because it is ready and holds its lease. This reads the
+    /// clock. The caller must take its requests first, then call this, and then respond. It must not admit
+    /// requests after the check (rule 1, item 10).
     pub fn check(&self) -> Result<Term, NotLeader> {
         let (term, ready) = {
             let state = self.state.borrow();
@@ -202,7 +208,8 @@ impl Leadership {
         if let Ok(term) = self.check() {
             return Ok(term);
         }
-        // Boxed, because the compiler looks into this future again for each of the hundreds of handlers that wait for it.
+        // Boxed, because the compiler looks into this future again for each of the hundreds of handlers that
+        // wait for it.
         self.wait_until_ready().boxed().await
     }
 
@@ -221,7 +228,8 @@ impl Leadership {
         }
     }
 
-    /// Resolves when this member no longer leads in `term`. Client streams then end immediately, with "not leader".
+    /// Resolves when this member no longer leads in `term`. Client streams then end immediately, with "not
+    /// leader".
     pub fn lost(&self, term: Term) -> impl Future<Output = ()> + Send + 'static {
         let mut changes = self.subscribe();
         async move {
@@ -230,8 +238,9 @@ impl Leadership {
         }
     }
 
-    /// The leader to name to clients. It can serve timestamps, and this member has received its heartbeat within
-    /// [`HEARTBEAT_FRESH`]. Waits up to [`NAME_LEADER_WAIT`] for such a leader, and then returns `None`.
+    /// The leader to name to clients. It can serve timestamps, and this member has received its heartbeat
+    /// within [`HEARTBEAT_FRESH`]. Waits up to [`NAME_LEADER_WAIT`] for such a leader, and then returns
+    /// `None`.
     pub async fn wait_for_leader(&self) -> Option<Member> {
         let deadline = Instant::now() + NAME_LEADER_WAIT;
         loop {
@@ -259,7 +268,8 @@ impl Leadership {
         let serves = if leader == own {
             self.check() == Ok(Term(term))
         } else {
-            // The leader's bound of this term is applied here. So it is applied there, or will be in a moment.
+            // The leader's bound of this term is applied here. So it is applied there, or will be in a
+            // moment.
             let ready = self.announced.borrow().bound_term == term;
             ready && self.has_fresh_heartbeat()
         };
@@ -270,8 +280,8 @@ impl Leadership {
         }
     }
 
-    /// Transfers leadership to the most suitable voter, and waits for a limited time until that member can serve. Does
-    /// nothing on a follower or a single member.
+    /// Transfers leadership to the most suitable voter, and waits for a limited time until that member can
+    /// serve. Does nothing on a follower or a single member.
     pub fn resign(&self) -> BoxFuture<'_, ()> {
         let log = |transferred: Result<MemberId, TransferError>| match transferred {
             Ok(transferee) => info!(to = transferee.0, "leadership transferred"),
@@ -284,8 +294,8 @@ impl Leadership {
         self.transfer_within(None, RESIGN_MAX).map(log).boxed()
     }
 
-    /// Transfers leadership to a member, or to the most suitable voter if none is given. Waits for a limited time until
-    /// that member can serve. Returns the new leader.
+    /// Transfers leadership to a member, or to the most suitable voter if none is given. Waits for a limited
+    /// time until that member can serve. Returns the new leader.
     ///
     /// # Errors
     /// This member does not lead (then nothing was done), there is no other voter, or no member took over.
@@ -321,8 +331,8 @@ impl Leadership {
                             Err(ProposeError::NotLeader { .. } | ProposeError::NoGroup) if !tried => {
                                 return Err(NotLeader.into());
                             }
-                            // The refusal may be temporary. A voter that lacks one entry gets it in a moment, and a
-                            // slow voter may still be elected.
+                            // The refusal may be temporary. A voter that lacks one entry gets it in a moment,
+                            // and a slow voter may still be elected.
                             Err(reason) => {
                                 debug!(to = transferee, %reason, "leadership is not transferred yet");
                                 last = reason.to_string();
@@ -351,8 +361,8 @@ impl Leadership {
         [self.members.directory().full_disks(), self.raft.stalled_members(PD_GROUP)].concat()
     }
 
-    /// The member to which leadership is transferred. A member that clients cannot reach is chosen only if there is no
-    /// other.
+    /// The member to which leadership is transferred. A member that clients cannot reach is chosen only if
+    /// there is no other.
     fn transferee(&self) -> Option<u64> {
         let status = self.status.borrow().clone();
         let full_disks = self.members.directory().full_disks();
@@ -393,15 +403,15 @@ impl Leadership {
                     if retires { 0 } else { status.leader },
                 )
             };
-            let goes_on = leader_term.as_ref().is_some_and(|(of, _)| leading && *of == term);
-            if !goes_on && let Some((of, task)) = leader_term.take() {
+            let should_continue = leader_term.as_ref().is_some_and(|(of, _)| leading && *of == term);
+            if !should_continue && let Some((of, task)) = leader_term.take() {
                 // First all callers learn that leadership is lost. Then the task of this leader term ends.
                 self.publish(term, leader, leading, false);
                 tso.set_state(of.0, TsoState::Following);
                 drop(task);
                 info!(term = of.0, "leadership lost");
             }
-            self.publish(term, leader, leading, goes_on);
+            self.publish(term, leader, leading, should_continue);
             self.state
                 .send_if_modified(|state| std::mem::replace(&mut state.has_retired, retires) != retires);
             if leading && leader_term.is_none() {
@@ -432,10 +442,10 @@ impl Leadership {
         }
     }
 
-    fn publish(&self, term: Term, leader: u64, leading: bool, goes_on: bool) {
+    fn publish(&self, term: Term, leader: u64, leading: bool, should_continue: bool) {
         self.state.send_if_modified(|state| {
             let known = state.leader.as_ref().map_or(0, |member| member.id.0);
-            let ready = state.ready && goes_on;
+            let ready = state.ready && should_continue;
             if (state.term, state.leading, state.ready, known) == (term, leading, ready, leader) {
                 return false;
             }
@@ -476,9 +486,9 @@ enum TransferStep {
 
 /// The next step in the present state of the group. `tried` says whether raft-core was asked before.
 ///
-/// After a failed attempt, the transferee may still be elected, because a busy machine can need more than one election
-/// timeout for that. So a member that has given up leadership waits while it knows no new leader. With "not leader",
-/// its client would find no leader anywhere.
+/// After a failed attempt, the transferee may still be elected, because a busy machine can need more than one
+/// election timeout for that. So a member that has given up leadership waits while it knows no new leader.
+/// With "not leader", its client would find no leader anywhere.
 fn next_step(status: &GroupStatus, to: Option<MemberId>, tried: bool) -> Result<TransferStep, TransferError> {
     if status.role == Role::Leader {
         return Ok(TransferStep::Ask);
@@ -496,9 +506,9 @@ fn next_step(status: &GroupStatus, to: Option<MemberId>, tried: bool) -> Result<
     }
 }
 
-/// Chooses the member to which leadership is transferred. The criteria are, in this order: its state machine is not
-/// stalled, its disk is not full, it is not listening after a start, it has the most entries, and its last message is the
-/// latest.
+/// Chooses the member to which leadership is transferred. The criteria are, in this order: its state machine
+/// is not stalled, its disk is not full, it is not listening after a start, it has the most entries, and its
+/// last message is the latest.
 fn transferee(status: &GroupStatus, full_disks: &[u64], stalled: &[u64]) -> Option<u64> {
     if status.role != Role::Leader {
         return None;

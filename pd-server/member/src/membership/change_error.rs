@@ -6,8 +6,8 @@ use super::policy::NotRemovable;
 use crate::leadership::NotLeader;
 use crate::{Member, MemberId};
 
-/// Why a change of the membership failed. Each text says what to do. Nothing was changed, except perhaps after
-/// [`MemberChangeError::Slow`].
+/// Why a change of the membership failed. Each text says what to do. Nothing was changed, except perhaps
+/// after [`MemberChangeError::Slow`].
 #[derive(Debug, thiserror::Error)]
 pub enum MemberChangeError {
     #[error(transparent)]

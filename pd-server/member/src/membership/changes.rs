@@ -1,6 +1,6 @@
-//! Adding and removing members. The leader receives the request, `policy` decides, and a Raft membership change carries
-//! it out together with the change of the member records. Every step can be repeated: one that is already done succeeds
-//! again.
+//! Adding and removing members. The leader receives the request, `policy` decides, and a Raft membership
+//! change carries it out together with the change of the member records. Every step can be repeated: one that
+//! is already done succeeds again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,15 +24,15 @@ use super::{member_records, service};
 use crate::leadership::{Leadership, NotLeader, TransferError};
 use crate::{Member, MemberId, Members};
 
-/// Timeout for the group's agreement on a change. A healthy group needs one round trip, and a group without a quorum
-/// never agrees.
+/// Timeout for the group's agreement on a change. A healthy group needs one round trip, and a group without a
+/// quorum never agrees.
 pub(super) const CHANGE_MAX: Duration = Duration::from_secs(5);
 
 /// Pause before a change is tried again that met another change or a leadership transfer.
 pub(super) const AGAIN: Duration = Duration::from_millis(20);
 
-/// How long to wait for new responses from members. Before a removal, the remaining voters must respond, and before a
-/// promotion, the new voters. This is the time of many heartbeats.
+/// How long to wait for new responses from members. Before a removal, the remaining voters must respond, and
+/// before a promotion, the new voters. This is the time of many heartbeats.
 const SIGN_OF_LIFE_MAX: Duration = Duration::from_secs(1);
 
 /// Changes the membership of the group. Cheap to clone.
@@ -63,8 +63,8 @@ impl Membership {
         &self.leadership
     }
 
-    /// Adds the member that sent this handshake, as a learner. It becomes a voter after it has caught up. Adding an
-    /// existing member again succeeds.
+    /// Adds the member that sent this handshake, as a learner. It becomes a voter after it has caught up.
+    /// Adding an existing member again succeeds.
     ///
     /// # Errors
     /// This member is not the leader, or the group rejects the new member.
@@ -83,8 +83,8 @@ impl Membership {
         let member_records = self.members.directory().member_records();
         if let Some(known) = check_newcomer(&self.members.directory().identity(), &member_records, &newcomer)?
         {
-            // The member has lost its votes or its log. It could vote twice in one term, or lack entries that it has
-            // acknowledged (rule 3).
+            // The member has lost its votes or its log. It could vote twice in one term, or lack entries that
+            // it has acknowledged (rule 3).
             let forgot = policy::has_part(&self.status(), known.id);
             return if forgot { Err(has_forgotten(&known)) } else { Ok(known) };
         }
@@ -96,13 +96,14 @@ impl Membership {
         Ok(member)
     }
 
-    /// Removes a member permanently. A leader that is to be removed first transfers its leadership, and the new leader
-    /// removes it. Returns the name of the removed member. Removing a member again succeeds.
+    /// Removes a member permanently. A leader that is to be removed first transfers its leadership, and the
+    /// new leader removes it. Returns the name of the removed member. Removing a member again succeeds.
     ///
     /// # Errors
     /// This member is not the leader, no member has this ID, or the group cannot do without the member.
     pub async fn remove(&self, id: MemberId) -> Result<String, MemberChangeError> {
-        // A separate task, because a client that disconnects must not leave the removal of a leader half done.
+        // A separate task, because a client that disconnects must not leave the removal of a leader half
+        // done.
         let membership = self.clone();
         let removal = tokio::spawn(async move { membership.remove_now(id).await });
         removal.await.unwrap_or(Err(MemberChangeError::Slow))
@@ -161,7 +162,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Whether these learners, and a majority of all voters including them, respond to messages sent from now on.
+    /// Whether these learners, and a majority of all voters including them, respond to messages sent from now
+    /// on.
     pub(super) async fn check_promotion(&self, promoted: &[MemberId]) -> bool {
         let (begun, since) = (Instant::now(), BootTime::now());
         while !policy::may_promote(&self.status(), promoted, since) {
@@ -173,7 +175,8 @@ impl Membership {
         true
     }
 
-    /// Counts only members that respond to messages sent from now on, because one that has just died still looks alive.
+    /// Counts only members that respond to messages sent from now on, because one that has just died still
+    /// looks alive.
     pub(super) async fn check_removal(&self, id: MemberId) -> Result<(), NotRemovable> {
         let (begun, since) = (Instant::now(), BootTime::now());
         loop {
@@ -209,7 +212,7 @@ impl Membership {
                             Err(service::MemberCallError::Refused(reason)) => {
                                 return Err(MemberChangeError::Unwanted(reason));
                             }
-                            Err(service::MemberCallError::Unanswered(reason)) => {
+                            Err(service::MemberCallError::Outstanding(reason)) => {
                                 debug!(leader = leader.name, reason, "removal not done yet");
                             }
                         }
@@ -271,7 +274,8 @@ impl Membership {
     pub(crate) async fn lead(&self) -> Result<(Term, Keys), MemberChangeError> {
         let term = self.leadership.serve().await?;
         let cluster_id = self.kv.cluster_id().ok_or(NotLeader)?;
-        // A leader that is ready has applied all changes from before its term, but may not have read the records yet.
+        // A leader that is ready has applied all changes from before its term, but may not have read the
+        // records yet.
         self.members.directory().reload_off_thread().await;
         Ok((term, Keys::new(cluster_id)))
     }

@@ -1,6 +1,6 @@
-//! Discovery of the members. At the first start they exchange handshakes until all have agreed on the group. Later they
-//! repeat them from time to time, to learn new addresses and to compare clocks. A member without a leader also tries the
-//! addresses in `initial-cluster` and in the member lists of the others.
+//! Discovery of the members. At the first start they exchange handshakes until all have agreed on the group.
+//! Later they repeat them from time to time, to learn new addresses and to compare clocks. A member without a
+//! leader also tries the addresses in `initial-cluster` and in the member lists of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,8 +37,8 @@ const LEADERLESS_PAUSE: Duration = Duration::from_secs(1);
 
 /// How often the log repeats which members the first start waits for.
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
-/// Delay before this member believes a refusal that says it was removed. A removal that is learned in this way ends the
-/// process as a failure, so more direct news gets time to arrive first.
+/// Delay before this member believes a refusal that says it was removed. A removal that is learned in this
+/// way ends the process as a failure, so more direct news gets time to arrive first.
 const BETTER_NOTICE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Another member refuses to have this one in the group. Waiting would not change that.
@@ -66,10 +66,10 @@ enum HandshakeFailure {
     NotYet(String),
 }
 
-/// Waits at the first start until all members of `initial-cluster` have exchanged handshakes and each has saved the
-/// same set of members to disk. Only then may the group begin. Otherwise it could begin with a member that was replaced
-/// in the meantime. Returns the set, immediately if the group has already begun. After an interrupted start it continues
-/// where that one stopped.
+/// Waits at the first start until all members of `initial-cluster` have exchanged handshakes and each has
+/// saved the same set of members to disk. Only then may the group begin. Otherwise it could begin with a
+/// member that was replaced in the meantime. Returns the set, immediately if the group has already begun.
+/// After an interrupted start it continues where that one stopped.
 ///
 /// # Errors
 /// Another member rejects this one, or the agreement cannot be saved.
@@ -118,8 +118,8 @@ pub async fn agree(
     }
 }
 
-/// Repeats the handshakes with all other members while the group runs. Each member has a task of its own, so one that
-/// does not respond delays no other. Follows changes of the membership.
+/// Repeats the handshakes with all other members while the group runs. Each member has a task of its own, so
+/// one that does not respond delays no other. Follows changes of the membership.
 pub async fn keep_up(directory: Arc<MemberDirectory>) {
     let mut changed = directory.changed();
     let mut membership_end = directory.membership_end();
@@ -145,9 +145,9 @@ pub async fn keep_up(directory: Arc<MemberDirectory>) {
     }
 }
 
-/// While no leader is known, also looks for members at addresses that this member has not saved. Normally a member that
-/// moves announces its new address to the others, but that fails for two members that both lack the other's address. A
-/// wrong address does no harm, because the handshake decides who is accepted.
+/// While no leader is known, also looks for members at addresses that this member has not saved. Normally a
+/// member that moves announces its new address to the others, but that fails for two members that both lack
+/// the other's address. A wrong address does no harm, because the handshake decides who is accepted.
 async fn look_elsewhere(directory: Arc<MemberDirectory>) {
     let Some(mut status) = directory.status().cloned() else { return };
     // An error means that the process is stopping.
@@ -170,7 +170,8 @@ async fn look_elsewhere(directory: Arc<MemberDirectory>) {
     }
 }
 
-/// Asks the member at a peer URL for its list of members, which has those that joined or moved while this one was away.
+/// Asks the member at a peer URL for its list of members, which has those that joined or moved while this one
+/// was away.
 async fn try_members_of(directory: &MemberDirectory, url: String) {
     let Ok(Ok((_, listed))) = timeout(HANDSHAKE_TIMEOUT, ask_for_members(directory.tls(), &url)).await else {
         return;
@@ -180,7 +181,8 @@ async fn try_members_of(directory: &MemberDirectory, url: String) {
     try_new_addresses(directory, addresses.collect()).await;
 }
 
-/// Sends a handshake to each of these names and peer URLs, except for those that [`keep_up_with`] already uses.
+/// Sends a handshake to each of these names and peer URLs, except for those that [`keep_up_with`] already
+/// uses.
 async fn try_new_addresses(directory: &MemberDirectory, mut addresses: Vec<(String, String)>) {
     let known = others(directory);
     let is_known =
@@ -202,16 +204,17 @@ async fn keep_up_with(directory: Arc<MemberDirectory>, id: MemberId) -> MemberId
     // Uses the address that the member last announced.
     while let Some(other) = directory.others().remove(&id) {
         let is_contacted = handshake_with(&directory, &other).await;
-        // A leader gives out no timestamp before it knows the clocks of a majority, so do not wait long until then.
+        // A leader gives out no timestamp before it knows the clocks of a majority, so do not wait long until
+        // then.
         let is_urgent = !is_contacted && !directory.is_clock_compared();
         pause(&directory, if is_urgent { STARTUP_PAUSE } else { DISCOVERY_PAUSE }).await;
     }
     id
 }
 
-/// Sends a handshake to a member. Returns whether it succeeded. This member believes that it was removed only if the
-/// other one says so explicitly. A plain refusal proves nothing: if two members have not applied the same removal yet,
-/// each may reject the other.
+/// Sends a handshake to a member. Returns whether it succeeded. This member believes that it was removed only
+/// if the other one says so explicitly. A plain refusal proves nothing: if two members have not applied the
+/// same removal yet, each may reject the other.
 async fn handshake_with(directory: &MemberDirectory, other: &Member) -> bool {
     let url = other.peer_urls.first().map_or("", String::as_str);
     // Only debug lines, because the Raft core already logs problems with its connections to that member.
@@ -221,8 +224,8 @@ async fn handshake_with(directory: &MemberDirectory, other: &Member) -> bool {
         Err(HandshakeFailure::Refused(refused)) => {
             debug!(member = other.name, reason = refused.reason, "handshake failed");
             if let Some(removal_notice) = refused.removal_notice {
-                // If this member runs while it is removed, it learns of the removal within this time, from its own
-                // state or from the leader's notice.
+                // If this member runs while it is removed, it learns of the removal within this time, from
+                // its own state or from the leader's notice.
                 sleep(BETTER_NOTICE_WITHIN).await;
                 directory.handle_removal_notice(&removal_notice, RemovalSource::ByRefusal);
             }
@@ -231,7 +234,8 @@ async fn handshake_with(directory: &MemberDirectory, other: &Member) -> bool {
     false
 }
 
-/// Sleeps, but only briefly while there is no leader, because a removed member no longer gets messages from one.
+/// Sleeps, but only briefly while there is no leader, because a removed member no longer gets messages from
+/// one.
 async fn pause(directory: &MemberDirectory, usual: Duration) {
     let Some(mut status) = directory.status().cloned() else { return sleep(usual).await };
     let leaderless = async {
@@ -245,8 +249,9 @@ async fn pause(directory: &MemberDirectory, usual: Duration) {
     }
 }
 
-/// Sends a removal notice to a member that was just removed. The member cannot learn of it through Raft, because the
-/// others no longer send it anything. If the notice is lost, the member learns of its removal from its next handshake.
+/// Sends a removal notice to a member that was just removed. The member cannot learn of it through Raft,
+/// because the others no longer send it anything. If the notice is lost, the member learns of its removal
+/// from its next handshake.
 pub(crate) async fn notify_removed(directory: &MemberDirectory, member: &Member) {
     let farewell = directory.identity().removal_notice(member.id);
     for url in &member.peer_urls {
@@ -323,8 +328,9 @@ fn all_met(directory: &MemberDirectory) -> Option<Vec<AgreedMember>> {
     Some(members)
 }
 
-/// The members that have not confirmed yet that they saved the same set. If one of them has already begun with that
-/// set, the result is empty, because that member knows that all have agreed. The same holds if a member has joined since.
+/// The members that have not confirmed yet that they saved the same set. If one of them has already begun
+/// with that set, the result is empty, because that member knows that all have agreed. The same holds if a
+/// member has joined since.
 fn not_agreed(directory: &MemberDirectory, members: &[AgreedMember]) -> Vec<String> {
     let ours: Vec<Agreed> = members.iter().map(Agreed::from).collect();
     let met = directory.handshakes();

@@ -1,5 +1,5 @@
-//! The handshake that comes before all other communication between members, and the decision whether to accept the
-//! other member.
+//! The handshake that comes before all other communication between members, and the decision whether to
+//! accept the other member.
 
 use bytes::Bytes;
 use pd_kv::data_dir::AgreedMember;
@@ -11,7 +11,8 @@ use crate::{Member, MemberId};
 /// Most IDs of removed members in a handshake. They take 2 KiB of the 8 KiB that a handshake may have.
 pub(super) const REMOVED_IDS_MAX: usize = 256;
 
-/// The handshake message of a member. Members of other versions read it too, so fields may be added but never changed.
+/// The handshake message of a member. Members of other versions read it too, so fields may be added but never
+/// changed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MemberIdentity {
     #[prost(string, tag = "1")]
@@ -36,8 +37,8 @@ pub struct MemberIdentity {
     /// The names in the sender's `initial-cluster`, sorted.
     #[prost(string, repeated, tag = "10")]
     pub initial: Vec<String>,
-    /// The members with which it began the group, or the members at the time when it joined, sorted by name. Empty
-    /// before the agreement.
+    /// The members with which it began the group, or the members at the time when it joined, sorted by name.
+    /// Empty before the agreement.
     #[prost(message, repeated, tag = "11")]
     pub agreed: Vec<Agreed>,
     /// The group has begun on that member.
@@ -46,8 +47,8 @@ pub struct MemberIdentity {
     /// The sender's wall clock, in milliseconds since 1970.
     #[prost(int64, tag = "13")]
     pub wall_ms: i64,
-    /// Only in removal notices: the ID of the removed member, which is the receiver. A notice is sent after a removal,
-    /// and with the refusal of a removed member.
+    /// Only in removal notices: the ID of the removed member, which is the receiver. A notice is sent after a
+    /// removal, and with the refusal of a removed member.
     #[prost(uint64, tag = "14")]
     pub removed_id: u64,
     /// Version and build of the sender's program.
@@ -65,13 +66,15 @@ pub struct MemberIdentity {
     /// The IDs of removed members, at most [`REMOVED_IDS_MAX`] of them. The first releases leave this empty.
     #[prost(fixed64, repeated, tag = "19")]
     pub removed_ids: Vec<u64>,
-    /// As a new leader, the sender finishes staged writes before it reads the rules. The first releases do not.
+    /// As a new leader, the sender finishes staged writes before it reads the rules. The first releases do
+    /// not.
     #[prost(bool, tag = "20")]
     pub has_staged_writes: bool,
     /// The sender stops serving when its group hands the cluster back. The first releases would go on.
     #[prost(bool, tag = "21")]
     pub knows_hand_back: bool,
-    /// The sender can apply the import of a key from another etcd. The first releases would stop at that entry.
+    /// The sender can apply the import of a key from another etcd. The first releases would stop at that
+    /// entry.
     #[prost(bool, tag = "22")]
     pub knows_import: bool,
     /// What the sender ignores in its configuration file.
@@ -147,7 +150,8 @@ impl MemberIdentity {
         self.encode_to_vec().into()
     }
 
-    /// Creates the notice that informs a member of its removal. It has only the fields that the receiver checks.
+    /// Creates the notice that informs a member of its removal. It has only the fields that the receiver
+    /// checks.
     pub(crate) fn removal_notice(&self, removed: MemberId) -> Self {
         Self {
             name: self.name.clone(),
@@ -207,13 +211,15 @@ pub(crate) fn check_handshake(
     check_against_records(ours, member_records, theirs)
 }
 
-/// Whether the sender joined this group at a point in the log that this member has not applied yet. The records cannot
-/// decide about such a sender, because it may be the only one that can deliver the missing records.
+/// Whether the sender joined this group at a point in the log that this member has not applied yet. The
+/// records cannot decide about such a sender, because it may be the only one that can deliver the missing
+/// records.
 ///
-/// The cluster ID proves nothing here, since a restored group has the ID of the lost one. Member IDs do, because they are
-/// random and no snapshot file contains them: a sender that found this member in the group when it joined is in the same
-/// group. The one exception is a data directory whose join was interrupted and that then joined another group, because
-/// both groups list its ID. So the sender must also know a second member of this group, present or removed.
+/// The cluster ID proves nothing here, since a restored group has the ID of the lost one. Member IDs do,
+/// because they are random and no snapshot file contains them: a sender that found this member in the group
+/// when it joined is in the same group. The one exception is a data directory whose join was interrupted and
+/// that then joined another group, because both groups list its ID. So the sender must also know a second
+/// member of this group, present or removed.
 fn has_joined_later(ours: &MemberIdentity, member_records: &MemberRecords, theirs: &MemberIdentity) -> bool {
     let is_known = |id: u64| member_records.has_ever_had(MemberId(id));
     let found_at_join = || theirs.agreed.iter().map(|member| member.member_id);
@@ -224,7 +230,8 @@ fn has_joined_later(ours: &MemberIdentity, member_records: &MemberRecords, their
         && known_to_them.any(|id| id != ours.member_id && is_known(id))
 }
 
-/// Accepts only senders that the member records name, or that `initial-cluster` names before there is an agreement.
+/// Accepts only senders that the member records name, or that `initial-cluster` names before there is an
+/// agreement.
 pub(super) fn check_against_records(
     ours: &MemberIdentity,
     member_records: &MemberRecords,
@@ -341,7 +348,7 @@ mod tests {
         assert!(text.contains("pd-ctl member delete name pd2") && text.contains("--join"), "{text}");
         let mut copied = identity("pd2", 2);
         copied.incarnation = "ff".into();
-        assert!(check_handshake(&ours, &copied).is_err(), "the same id from another folder");
+        assert!(check_handshake(&ours, &copied).is_err(), "the same id from another directory");
 
         let stranger = check_handshake(&ours, &identity("pd9", 9)).unwrap_err().to_string();
         assert_eq!(stranger, "pd9 is not a member of this group, which consists of pd1, pd2");
@@ -385,7 +392,7 @@ mod tests {
         assert_eq!(
             super::check_handshake(&ours, &member_records, &identity("pd3", 3)),
             Ok(()),
-            "its folder is not known yet"
+            "its directory is not known yet"
         );
         let other = super::check_handshake(&ours, &member_records, &identity("pd3", 4)).unwrap_err();
         assert!(other.to_string().contains("pd-ctl member delete name pd3"), "{other}");

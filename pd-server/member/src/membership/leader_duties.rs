@@ -1,5 +1,6 @@
-//! The leader's automatic membership tasks. The leader leaves a joint membership, ends a swap, and promotes learners that
-//! have caught up. It also gives up leadership if its own URL is wrong, and runs the duties of `availability`.
+//! The leader's automatic membership tasks. The leader leaves a joint membership, ends a swap, and promotes
+//! learners that have caught up. It also gives up leadership if its own URL is wrong, and runs the duties of
+//! `availability`.
 
 use std::time::Duration;
 
@@ -41,7 +42,8 @@ impl Membership {
         }
     }
 
-    /// Transfers leadership if clients cannot reach this member but can reach another one that is able to lead.
+    /// Transfers leadership if clients cannot reach this member but can reach another one that is able to
+    /// lead.
     async fn leave_wrong_url(&self) {
         let Some(url) = self.members.wrong_url(self.members.own().id) else { return };
         let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());

@@ -1,5 +1,5 @@
-//! The member directory. It combines the agreement of the initial members, the replicated records, and what members
-//! announce in handshakes.
+//! The member directory. It combines the agreement of the initial members, the replicated records, and what
+//! members announce in handshakes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -29,19 +29,19 @@ use super::url_check::WrongUrl;
 use crate::migration::stray_tikv_pd::StrayTikvPd;
 use crate::{Member, MemberId};
 
-/// How long the clock reading of another member counts. Several handshakes happen in this time. The clock of a member
-/// that is gone says nothing.
+/// How long the clock reading of another member counts. Several handshakes happen in this time. The clock of
+/// a member that is gone says nothing.
 const CLOCK_READING_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// Interval at which a member checks the membership. It logs a change of its own role, and updates which members'
-/// clocks count.
+/// Interval at which a member checks the membership. It logs a change of its own role, and updates which
+/// members' clocks count.
 const ROLE_AND_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Most bytes of the text of a problem in a handshake.
 const PROBLEM_BYTES_MAX: usize = 512;
 
-/// The members as this process knows them. Behind a [`RaftDirectory`](super::raft_directory::RaftDirectory) it gives
-/// the Raft core their addresses and checks handshakes.
+/// The members as this process knows them. Behind a [`RaftDirectory`](super::raft_directory::RaftDirectory)
+/// it gives the Raft core their addresses and checks handshakes.
 pub struct MemberDirectory {
     own: Member,
     initial: Vec<InitialMember>,
@@ -58,8 +58,8 @@ pub struct MemberDirectory {
     pub(crate) is_shadow: bool,
     pub(crate) data_dir: Arc<DataDir>,
     view: StateView,
-    /// The member records as last read. They are cached because they are needed often, and a read of the state may have
-    /// to wait for writes.
+    /// The member records as last read. They are cached because they are needed often, and a read of the
+    /// state may have to wait for writes.
     recorded: ArcSwap<MemberRecords>,
     reloading: Mutex<()>,
     /// Receives the clock readings of the other members.
@@ -200,14 +200,15 @@ impl MemberDirectory {
         }
     }
 
-    /// The members that this one knows: the replicated records, or the agreement for members without a record.
+    /// The members that this one knows: the replicated records, or the agreement for members without a
+    /// record.
     pub(crate) fn member_records(&self) -> MemberRecords {
         let agreed = self.agreement().map_or_else(Vec::new, |group| group.members);
         MemberRecords::clone(&self.recorded.load()).with_agreed(agreed)
     }
 
-    /// Follows the member records while the group runs. The Raft core then ignores removed members, and finds added
-    /// ones.
+    /// Follows the member records while the group runs. The Raft core then ignores removed members, and finds
+    /// added ones.
     pub(crate) async fn follow_records(self: Arc<Self>, raft: raft_core::Handle) {
         let mut changes = self.view.members_changed();
         let mut was_voter = None;
@@ -229,8 +230,8 @@ impl MemberDirectory {
         }
     }
 
-    /// Like [`MemberDirectory::reload`], on a thread that may block. The async threads also serve timestamps and must
-    /// not wait for the disk.
+    /// Like [`MemberDirectory::reload`], on a thread that may block. The async threads also serve timestamps
+    /// and must not wait for the disk.
     pub(crate) async fn reload_off_thread(self: &Arc<Self>) {
         let directory = Arc::clone(self);
         // This fails only when the process stops.
@@ -248,7 +249,8 @@ impl MemberDirectory {
         self.recorded.store(Arc::new(recorded));
         let mut handshakes = self.handshakes.lock();
         let had = handshakes.len();
-        // A sender without a record stays, because it may be the leader that is still sending the log up to its record.
+        // A sender without a record stays, because it may be the leader that is still sending the log up to
+        // its record.
         handshakes.retain(|_, record| !self.is_removed(MemberId(record.identity.member_id)));
         if handshakes.len() < had {
             self.update_clock_readings(&handshakes);
@@ -258,8 +260,8 @@ impl MemberDirectory {
         self.notify_changed();
     }
 
-    /// Handles a removal notice, if it is for this member and this cluster. While this member knows a leader, it
-    /// believes only the leader, because a leader contacts only its members.
+    /// Handles a removal notice, if it is for this member and this cluster. While this member knows a leader,
+    /// it believes only the leader, because a leader contacts only its members.
     pub(crate) fn handle_removal_notice(&self, theirs: &MemberIdentity, source: RemovalSource) {
         let cluster_id = self.view.cluster_id().unwrap_or(0);
         let is_meant = theirs.removed_id == self.own.id.0
@@ -286,8 +288,8 @@ impl MemberDirectory {
         // An error means that the process is stopping.
         if status.wait_for(|status| status.lost_entries).await.is_ok() {
             if let Err(error) = self.data_dir.mark_entries_lost() {
-                // The Raft log also records the loss. So the member stays silent, and its next start ends in the same
-                // way.
+                // The Raft log also records the loss. So the member stays silent, and its next start ends in
+                // the same way.
                 error!(%error, "the data directory cannot record that entries were lost");
             }
             self.end_membership(MembershipEnd::of_entries_lost(&self.own, self.data_dir.path()));
@@ -348,8 +350,8 @@ impl MemberDirectory {
         }
     }
 
-    /// Handles the handshake of another member, and rejects it if the sender is not in the group. `reading` is the
-    /// sender's clock if this member started the handshake.
+    /// Handles the handshake of another member, and rejects it if the sender is not in the group. `reading`
+    /// is the sender's clock if this member started the handshake.
     pub(crate) fn handle_handshake(
         &self,
         handshake: &[u8],
@@ -357,16 +359,16 @@ impl MemberDirectory {
     ) -> Result<(), String> {
         let theirs = MemberIdentity::parse(handshake).map_err(|refusal| refusal.to_string())?;
         if theirs.removed_id != 0 {
-            // The sender may be a member that this one does not know yet, because this one may have been away for long.
-            // A removal notice has no other content.
+            // The sender may be a member that this one does not know yet, because this one may have been away
+            // for long. A removal notice has no other content.
             self.handle_removal_notice(&theirs, RemovalSource::ByLeader);
             return Ok(());
         }
         if self.data_dir.record().joins && self.agreement().is_none() {
             return Err(HandshakeRefusal::Joining.to_string());
         }
-        // The agreement can be made between these two reads. In the other order, an identity with an agreement would be
-        // checked against records without it, which name nobody.
+        // The agreement can be made between these two reads. In the other order, an identity with an
+        // agreement would be checked against records without it, which name nobody.
         let ours = self.identity();
         let member_records = self.member_records();
         check_handshake(&ours, &member_records, &theirs).map_err(|refusal| refusal.to_string())?;
@@ -374,8 +376,8 @@ impl MemberDirectory {
             return Ok(());
         }
         let mut handshakes = self.handshakes.lock();
-        // Another member may have applied a removal that this one has not. Without this check, the removed member could
-        // displace the handshake of a replacement with the same name.
+        // Another member may have applied a removal that this one has not. Without this check, the removed
+        // member could displace the handshake of a replacement with the same name.
         if handshakes.values().any(|record| record.identity.removed_ids.contains(&theirs.member_id)) {
             return Err(HandshakeRefusal::Removed { name: theirs.name, id: theirs.member_id }.to_string());
         }
@@ -388,7 +390,8 @@ impl MemberDirectory {
             (a.member(), &a.agreed, a.started) != (b.member(), &b.agreed, b.started)
         });
         handshakes.insert(theirs.name.clone(), HandshakeRecord { identity: theirs, reading });
-        // Do this now and not after all members have responded, because a new leader waits for the clocks of a majority.
+        // Do this now and not after all members have responded, because a new leader waits for the clocks of
+        // a majority.
         self.update_clock_readings(&handshakes);
         drop(handshakes);
         if has_changed {
@@ -405,8 +408,8 @@ impl MemberDirectory {
         )
     }
 
-    /// Limits this member's clock by those of the other voters (rule 6). The clocks of learners do not count, because
-    /// learners decide nothing.
+    /// Limits this member's clock by those of the other voters (rule 6). The clocks of learners do not count,
+    /// because learners decide nothing.
     fn update_clock_readings(&self, handshakes: &BTreeMap<String, HandshakeRecord>) {
         let (voters, now) = (self.voters(), BootTime::now());
         let counted = handshakes.values().filter(|record| {
@@ -455,8 +458,8 @@ impl MemberDirectory {
         Ok(())
     }
 
-    /// Members whose replicated record differs from what they announce, including this member. Each comes with the
-    /// incarnation of its data directory.
+    /// Members whose replicated record differs from what they announce, including this member. Each comes
+    /// with the incarnation of its data directory.
     pub fn unrecorded(&self) -> Vec<(Member, String)> {
         let recorded = self.recorded.load();
         let known = self.member_records();
@@ -481,8 +484,9 @@ impl MemberDirectory {
         members
     }
 
-    /// Like [`MemberDirectory::members`], for clients. A new group serves before its leader has written the records,
-    /// and the agreement has no versions or paths, so these come from the members themselves until then.
+    /// Like [`MemberDirectory::members`], for clients. A new group serves before its leader has written the
+    /// records, and the agreement has no versions or paths, so these come from the members themselves until
+    /// then.
     pub(crate) fn listed_members(&self) -> Vec<Member> {
         let complete = |member: Member| {
             if !member.binary_version.is_empty() {
@@ -494,7 +498,8 @@ impl MemberDirectory {
         self.members().into_values().map(complete).collect()
     }
 
-    /// What this member and those that it has shaken hands with say about themselves, with their incarnations.
+    /// What this member and those that it has shaken hands with say about themselves, with their
+    /// incarnations.
     fn announced(&self) -> impl Iterator<Item = (Member, String)> {
         let own = (self.own.clone(), self.data_dir.record().incarnation);
         let others = self.handshakes().into_values();
@@ -583,8 +588,8 @@ impl MemberDirectory {
     }
 }
 
-/// Limits the handshakes of senders without a record to [`MEMBERS_MAX`]. If the handshake of a running member is dropped,
-/// that member sends another one.
+/// Limits the handshakes of senders without a record to [`MEMBERS_MAX`]. If the handshake of a running member
+/// is dropped, that member sends another one.
 fn make_room(handshakes: &mut BTreeMap<String, HandshakeRecord>, member_records: &MemberRecords) {
     let is_recorded =
         |record: &HandshakeRecord| member_records.has_ever_had(MemberId(record.identity.member_id));

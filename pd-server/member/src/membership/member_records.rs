@@ -75,7 +75,8 @@ impl MemberRecords {
         member_records
     }
 
-    /// Adds members from the agreement that have no record yet. Records take precedence, and removed members stay out.
+    /// Adds members from the agreement that have no record yet. Records take precedence, and removed members
+    /// stay out.
     pub(crate) fn with_agreed(mut self, agreed: Vec<AgreedMember>) -> Self {
         for member in agreed {
             let id = member.member_id;
@@ -243,7 +244,7 @@ mod tests {
         AgreedMember {
             name: name.into(),
             member_id: MemberId(id),
-            incarnation: format!("folder {id}"),
+            incarnation: format!("directory {id}"),
             peer_urls: Vec::new(),
             client_urls: Vec::new(),
         }
@@ -315,6 +316,6 @@ mod tests {
         member_records.removed.insert(MemberId(3), "c".into());
         let member_records = member_records.with_agreed(vec![agreed("a", 1), agreed("b", 2), agreed("c", 3)]);
         assert_eq!(member_records.names(), ["a", "b2"]);
-        assert_eq!(member_records.by_name("b2").unwrap().incarnation, "folder 2");
+        assert_eq!(member_records.by_name("b2").unwrap().incarnation, "directory 2");
     }
 }

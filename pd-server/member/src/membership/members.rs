@@ -9,8 +9,8 @@ use super::member_directory::MemberDirectory;
 use super::membership_end::MembershipEnd;
 use crate::{Member, MemberId, MemberRole, MemberState, WrongUrl};
 
-/// The leader considers a member healthy if it received a message from it within this time, which is that of several
-/// heartbeats.
+/// The leader considers a member healthy if it received a message from it within this time, which is that of
+/// several heartbeats.
 pub(super) const HEALTHY_MS: u64 = 1_000;
 
 /// Read access to all members. Cheap to clone.
@@ -33,7 +33,8 @@ impl Members {
         self.directory.listed_members()
     }
 
-    /// A member with the URLs that it last announced. Its record can be older, for example while this member catches up.
+    /// A member with the URLs that it last announced. Its record can be older, for example while this member
+    /// catches up.
     pub fn get(&self, id: MemberId) -> Option<Member> {
         self.directory.members().remove(&id).map(|member| self.directory.with_announced_urls(member))
     }
@@ -61,8 +62,8 @@ impl Members {
         self.list().into_iter().map(state).collect()
     }
 
-    /// Whether the leader has recently received a message from this member. `None` if this member is not the leader and
-    /// cannot know. A member considers itself healthy until it has left the group.
+    /// Whether the leader has recently received a message from this member. `None` if this member is not the
+    /// leader and cannot know. A member considers itself healthy until it has left the group.
     pub fn healthy(&self, id: MemberId) -> Option<bool> {
         if id == self.directory.own().id {
             return Some(self.ended_membership().is_none());
@@ -74,8 +75,8 @@ impl Members {
         }
     }
 
-    /// A URL that this member announces although it does not lead there. `None` if the queried member is not the
-    /// leader.
+    /// A URL that this member announces although it does not lead there. `None` if the queried member is not
+    /// the leader.
     pub fn wrong_url(&self, id: MemberId) -> Option<WrongUrl> {
         let leads = self.directory.status()?.borrow().role == Role::Leader;
         self.directory.wrong_urls().get(&id).filter(|_| leads).cloned()
@@ -144,8 +145,8 @@ impl Members {
         };
         let seen = status.progress.iter().find(|seen| seen.id == id);
         let is_own = member.id == self.directory.own().id;
-        // A new leader does not know the log of a member that has not responded yet. That does not mean that the log is
-        // empty.
+        // A new leader does not know the log of a member that has not responded yet. That does not mean that
+        // the log is empty.
         let matched = seen.map(|seen| seen.matched).filter(|matched| *matched > 0);
         let index = matched.or(is_own.then_some(status.applied));
         MemberState {

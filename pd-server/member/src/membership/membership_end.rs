@@ -16,8 +16,8 @@ pub struct MembershipEnd {
 pub enum MembershipEndReason {
     /// The member was removed from the group permanently.
     Removed(RemovalSource),
-    /// The log lacks entries that the member has acknowledged (rule 3). With its vote, the group could lose data that
-    /// it has acknowledged. The member has already stopped taking part.
+    /// The log lacks entries that the member has acknowledged (rule 3). With its vote, the group could lose
+    /// data that it has acknowledged. The member has already stopped taking part.
     EntriesLost,
 }
 

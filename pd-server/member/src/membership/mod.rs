@@ -1,4 +1,5 @@
-//! The members of a running group: their records and handshakes, and how the leader adds, promotes and removes them.
+//! The members of a running group: their records and handshakes, and how the leader adds, promotes and
+//! removes them.
 
 pub(crate) mod change_error;
 pub(crate) mod changes;

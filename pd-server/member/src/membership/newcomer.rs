@@ -105,7 +105,7 @@ mod tests {
         MemberIdentity {
             name: name.into(),
             member_id: id,
-            incarnation: format!("folder {id}"),
+            incarnation: format!("directory {id}"),
             peer_urls: vec![format!("http://{name}:2380")],
             client_urls: vec![format!("http://{name}:2379")],
             ..MemberIdentity::default()

@@ -1,5 +1,5 @@
-//! HTTP requests to another member at its client URLs. Without a leader, only the member itself knows that it is
-//! running.
+//! HTTP requests to another member at its client URLs. Without a leader, only the member itself knows that it
+//! is running.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const PING_BYTES_MAX: usize = 1 << 20;
 type PingError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Whether a member responds at one of its client URLs within `limit`.
-pub async fn answers(tls: &Tls, client_urls: &[String], limit: Duration) -> bool {
+pub async fn responds(tls: &Tls, client_urls: &[String], limit: Duration) -> bool {
     let one = async |url: &String| {
         let response = timeout(limit, get(tls, url, "/pd/api/v1/ping")).await;
         matches!(response, Ok(Ok(_)))

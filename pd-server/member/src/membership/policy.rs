@@ -1,5 +1,5 @@
-//! Decides which learners to promote, which members may be removed and which voter should lead. All functions work on
-//! the leader's view of the group and have no side effects.
+//! Decides which learners to promote, which members may be removed and which voter should lead. All functions
+//! work on the leader's view of the group and have no side effects.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,12 @@ use raft_core::{BootTime, GroupStatus, Progress};
 use super::members::HEALTHY_MS;
 use crate::MemberId;
 
-/// A member has caught up if it lacks at most this many entries. A busy group appends some during each round trip.
+/// A member has caught up if it lacks at most this many entries. A busy group appends some during each round
+/// trip.
 const LAG_MAX_ENTRIES: u64 = 100;
 
-/// Leadership is transferred only to a voter that has responded to the leader within this time. This is twice the
-/// heartbeat interval. The Raft core has its own conditions in addition.
+/// Leadership is transferred only to a voter that has responded to the leader within this time. This is twice
+/// the heartbeat interval. The Raft core has its own conditions in addition.
 const SILENCE_MAX_MS: u64 = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,8 +30,9 @@ pub(crate) enum NotRemovable {
     },
 }
 
-/// The learners to promote together now. All have caught up, and the number of voters is odd afterwards. A group with
-/// one voter gets two more in one step. A single second voter could stop the group (rule 13) and would not make it safer.
+/// The learners to promote together now. All have caught up, and the number of voters is odd afterwards. A
+/// group with one voter gets two more in one step. A single second voter could stop the group (rule 13) and
+/// would not make it safer.
 pub(crate) fn promotions(status: &GroupStatus) -> Vec<MemberId> {
     let conf = &status.conf_state;
     if !conf.voters_outgoing.is_empty() {
@@ -42,9 +44,9 @@ pub(crate) fn promotions(status: &GroupStatus) -> Vec<MemberId> {
     if ready.len() == wanted { ready } else { Vec::new() }
 }
 
-/// Whether these learners may become voters now. Each of them, and a majority of all voters including them, must have
-/// responded to a message that the leader sent after `since`. A member that has just died still looks as if it had caught
-/// up, and as a voter it would then be missing.
+/// Whether these learners may become voters now. Each of them, and a majority of all voters including them,
+/// must have responded to a message that the leader sent after `since`. A member that has just died still
+/// looks as if it had caught up, and as a voter it would then be missing.
 pub(crate) fn may_promote(status: &GroupStatus, promoted: &[MemberId], since: BootTime) -> bool {
     let voters = status.conf_state.voters.iter().copied();
     let all: Vec<u64> = voters.chain(promoted.iter().map(|id| id.0)).collect();
@@ -60,8 +62,8 @@ pub(crate) fn has_part(status: &GroupStatus, id: MemberId) -> bool {
         || status.progress.iter().any(|p| p.id == id.0 && p.matched > 0)
 }
 
-/// Whether the group can do without a member. A majority of the remaining voters must have responded to a message that the
-/// leader sent after `since`.
+/// Whether the group can do without a member. A majority of the remaining voters must have responded to a
+/// message that the leader sent after `since`.
 pub(crate) fn may_remove(status: &GroupStatus, id: MemberId, since: BootTime) -> Result<(), NotRemovable> {
     let voters = &status.conf_state.voters;
     if !voters.contains(&id.0) {
@@ -98,8 +100,8 @@ pub(crate) fn able_to_lead(status: &GroupStatus, unfit: &[u64]) -> impl Iterator
     voters.filter(|p| is_fit_to_lead(p, status, unfit)).map(|p| p.id)
 }
 
-/// The learners that could swap places with the leader for a transfer of leadership: `to`, if that is a learner. Without
-/// `to`, a learner is needed only if no other member votes.
+/// The learners that could swap places with the leader for a transfer of leadership: `to`, if that is a
+/// learner. Without `to`, a learner is needed only if no other member votes.
 pub(crate) fn learners_for_transfer(
     status: &GroupStatus,
     to: Option<MemberId>,
@@ -109,8 +111,9 @@ pub(crate) fn learners_for_transfer(
     status.progress.iter().filter(move |p| conf.learners.contains(&p.id) && is_wanted(p.id))
 }
 
-/// The voter that becomes a learner at the end of a swap, so that the number of voters is odd again. A leader never demotes
-/// itself: if the transfer has failed, the promoted member goes back. `None` if another change has made the swap obsolete.
+/// The voter that becomes a learner at the end of a swap, so that the number of voters is odd again. A leader
+/// never demotes itself: if the transfer has failed, the promoted member goes back. `None` if another change
+/// has made the swap obsolete.
 pub fn demotion(status: &GroupStatus, promoted: MemberId, replaced: MemberId) -> Option<MemberId> {
     let voters = &status.conf_state.voters;
     let is_needed =
@@ -145,8 +148,8 @@ mod tests {
 
     use super::*;
 
-    /// Member 1 leads and has 1,000 entries. `others` has ID, matched index and milliseconds of silence of each other
-    /// member.
+    /// Member 1 leads and has 1,000 entries. `others` has ID, matched index and milliseconds of silence of
+    /// each other member.
     fn status(voters: &[u64], learners: &[u64], others: &[(u64, u64, u64)]) -> GroupStatus {
         let progress = |(id, matched, heard_ms): &(u64, u64, u64)| Progress {
             id: *id,
@@ -205,8 +208,8 @@ mod tests {
         let one = status(&[1], &[2, 3], &[(2, 1_000, 10), (3, 1_000, 500)]);
         assert!(may_promote(&one, &ids(&[2, 3]), BootTime(99_500)));
         assert!(!may_promote(&one, &ids(&[2, 3]), BootTime(99_501)), "3 may have died since");
-        // The existing voters must be able to carry the change too. Of five voters, one is dead and one is silent, but
-        // three respond.
+        // The existing voters must be able to carry the change too. Of five voters, one is dead and one is
+        // silent, but three respond.
         let five = status(&[1, 6, 7], &[2, 3], &[(2, 1_000, 0), (3, 1_000, 0), (6, 0, 9_999), (7, 0, 9_999)]);
         assert!(may_promote(&five, &ids(&[2, 3]), BootTime(99_900)));
         let even = status(&[1, 6], &[2], &[(2, 1_000, 0), (6, 0, 9_999)]);
@@ -233,7 +236,7 @@ mod tests {
         assert_eq!(may_remove(&one_dead, MemberId(4), BootTime(99_900)), Ok(()), "a learner");
         let refused = may_remove(&one_dead, MemberId(2), BootTime(99_900));
         assert_eq!(refused, Err(NotRemovable::NoQuorum { left: 2, needed: 2, silent: ids(&[3]) }));
-        assert!(may_remove(&one_dead, MemberId(3), BootTime(99_991)).is_err(), "2 has not answered since");
+        assert!(may_remove(&one_dead, MemberId(3), BootTime(99_991)).is_err(), "2 has not responded since");
         assert_eq!(
             may_remove(&status(&[1, 2], &[], &[(2, 0, 60_000)]), MemberId(2), BootTime(99_900)),
             Ok(())

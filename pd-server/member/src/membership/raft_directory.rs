@@ -1,5 +1,5 @@
-//! Connects the member directory to the Raft core. It gives the core the addresses of members, and checks handshakes at
-//! the peer URLs.
+//! Connects the member directory to the Raft core. It gives the core the addresses of members, and checks
+//! handshakes at the peer URLs.
 
 use std::sync::{Arc, Weak};
 
@@ -14,7 +14,8 @@ use super::member_directory::MemberDirectory;
 use crate::MemberId;
 
 pub struct RaftDirectory {
-    /// Weak, because connections to other members outlive a stopped member for a while and must not keep its files open.
+    /// Weak, because connections to other members outlive a stopped member for a while and must not keep its
+    /// files open.
     directory: Weak<MemberDirectory>,
     tls: Tls,
 }

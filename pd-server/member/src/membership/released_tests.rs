@@ -1,8 +1,8 @@
 //! Members of this version and of the released one, commit 2a8ad10d, must accept each other's handshakes.
 //!
-//! `released-handshakes.json` was recorded from a group of that version, which `pd-1` to `pd-3` began and `pd-4` joined.
-//! It has the `member.json` of `pd-1`, the handshakes of three members, and the notice that `pd-1` gave `pd-3` after its
-//! removal.
+//! `released-handshakes.json` was recorded from a group of that version, which `pd-1` to `pd-3` began and
+//! `pd-4` joined. It has the `member.json` of `pd-1`, the handshakes of three members, and the notice that
+//! `pd-1` gave `pd-3` after its removal.
 
 use std::sync::Arc;
 
@@ -98,6 +98,7 @@ fn the_released_version_gets_the_bytes_that_it_would_send_itself() {
     machine.apply(vec![Committed::Normal { index: 2, term: 1, data }]).unwrap();
     directory.reload();
     assert_eq!(directory.identity().removal_notice(removed.id).to_bytes(), recorded_bytes("notice"));
-    // Field 19 with a length of 8 bytes follows, which the released version skips because it does not know it.
+    // Field 19 with a length of 8 bytes follows, which the released version skips because it does not know
+    // it.
     assert_eq!(handshake(), [&released[..], &[0x9a, 0x01, 8], &removed.id.0.to_le_bytes()].concat());
 }

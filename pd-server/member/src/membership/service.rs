@@ -1,6 +1,6 @@
-//! `etcdserverpb.Cluster` between members. A new member uses it to join, and a leader that is to be removed uses it to
-//! ask the new leader to remove it. It is served on client and peer URLs. The message has no field for the handshake of
-//! the new member, so the request metadata carries it.
+//! `etcdserverpb.Cluster` between members. A new member uses it to join, and a leader that is to be removed
+//! uses it to ask the new leader to remove it. It is served on client and peer URLs. The message has no field
+//! for the handshake of the new member, so the request metadata carries it.
 //!
 //! Only the peer URLs serve `memberpb.Reads`, with which followers serve linearizable reads.
 
@@ -49,7 +49,7 @@ pub(crate) enum MemberCallError {
     /// The member has rejected the call. Asking again would not change that.
     Refused(String),
     /// The member cannot be reached, is not the leader, or cannot do it now.
-    Unanswered(String),
+    Outstanding(String),
 }
 
 impl ClusterService {
@@ -117,8 +117,8 @@ impl Cluster for ClusterService {
         }))
     }
 
-    /// Confirms the peer URLs that a member has announced, and changes nothing. tiup calls this after it has restarted the
-    /// members with or without TLS.
+    /// Confirms the peer URLs that a member has announced, and changes nothing. tiup calls this after it has
+    /// restarted the members with or without TLS.
     async fn member_update(
         &self,
         request: Request<MemberUpdateRequest>,
@@ -172,7 +172,8 @@ impl Reads for ClusterService {
     }
 }
 
-/// Asks a member to add the sender of this handshake to the group. Returns all members, including the new one.
+/// Asks a member to add the sender of this handshake to the group. Returns all members, including the new
+/// one.
 pub(crate) async fn ask_to_join(
     tls: &Tls,
     url: &str,
@@ -186,7 +187,8 @@ pub(crate) async fn ask_to_join(
     Ok(client.member_add(request).await.map_err(asked)?.into_inner().members)
 }
 
-/// Asks a member for its cluster ID and the members of its group. The cluster ID is 0 if it does not know it yet.
+/// Asks a member for its cluster ID and the members of its group. The cluster ID is 0 if it does not know it
+/// yet.
 pub(crate) async fn ask_for_members(
     tls: &Tls,
     url: &str,
@@ -219,16 +221,15 @@ pub(super) async fn who_responds(tls: &Tls, url: &str) -> ProbeResult {
         Ok(client) => client,
         // The URL may be right. Another check reports the outage.
         Err(_) if tls.dns_outage(url).is_some() => return ProbeResult::Unclear,
-        Err(MemberCallError::Refused(reason) | MemberCallError::Unanswered(reason)) => {
+        Err(MemberCallError::Refused(reason) | MemberCallError::Outstanding(reason)) => {
             return ProbeResult::Nobody(reason);
         }
     };
     let mut request = Request::new(MemberListRequest { linearizable: false });
     request.set_timeout(WHO_MAX);
     match client.member_list(request).await {
-        Ok(answer) => answer.into_inner().header.map_or(ProbeResult::Unclear, |header| ProbeResult::Member {
-            id: MemberId(header.member_id),
-            cluster: header.cluster_id,
+        Ok(response) => response.into_inner().header.map_or(ProbeResult::Unclear, |header| {
+            ProbeResult::Member { id: MemberId(header.member_id), cluster: header.cluster_id }
         }),
         Err(status) => match status.code() {
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => ProbeResult::Unclear,
@@ -251,20 +252,20 @@ async fn connect(tls: &Tls, url: &str) -> Result<ClusterClient<Channel>, MemberC
 }
 
 pub(crate) async fn channel(tls: &Tls, url: &str) -> Result<Channel, MemberCallError> {
-    let unanswered = |error: tonic::transport::Error| {
+    let outstanding = |error: tonic::transport::Error| {
         // tonic's own text is only "transport error". The cause says what happened.
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
-        MemberCallError::Unanswered(cause)
+        MemberCallError::Outstanding(cause)
     };
-    let endpoint = tls.endpoint(url).map_err(unanswered)?;
+    let endpoint = tls.endpoint(url).map_err(outstanding)?;
     let channel = tls.channel(&endpoint.connect_timeout(CONNECT_MAX).timeout(ASK_MAX)).await;
-    channel.map_err(unanswered)
+    channel.map_err(outstanding)
 }
 
 fn asked(status: Status) -> MemberCallError {
     match status.code() {
         Code::FailedPrecondition | Code::NotFound => MemberCallError::Refused(status.message().to_owned()),
-        _ => MemberCallError::Unanswered(Waiting::quote(status.message())),
+        _ => MemberCallError::Outstanding(Waiting::quote(status.message())),
     }
 }
 

@@ -1,11 +1,13 @@
-//! Leadership transfers that a user requests, including those to a learner. The second or fourth member of a group is a
-//! learner, but tiup and TiDB Operator expect that any healthy member can lead. So the learner swaps places with the leader:
+//! Leadership transfers that a user requests, including those to a learner. The second or fourth member of a
+//! group is a learner, but tiup and TiDB Operator expect that any healthy member can lead. So the learner
+//! swaps places with the leader:
 //!
 //! 1. The leader promotes the learner. The same log entry records the swap.
 //! 2. It transfers its leadership.
 //! 3. The member that leads then demotes one of the two, and deletes the record.
 //!
-//! Each step is safe on its own, because it changes at most one voter. The record lets any later leader do the last step.
+//! Each step is safe on its own, because it changes at most one voter. The record lets any later leader do
+//! the last step.
 
 use std::time::Duration;
 
@@ -26,7 +28,8 @@ const LEARNER_WAIT: Duration = Duration::from_secs(1);
 const DEMOTION_WAIT: Duration = Duration::from_secs(2);
 
 impl Membership {
-    /// Transfers leadership to a member, or to the most suitable one if none is given. Returns the new leader.
+    /// Transfers leadership to a member, or to the most suitable one if none is given. Returns the new
+    /// leader.
     ///
     /// # Errors
     /// This member does not lead, no other member can take over, or none did.
@@ -90,7 +93,8 @@ impl Membership {
         self.change(term, &[(ConfChangeType::AddNode, learner)], Some(record)).await?;
         self.members.directory().reload_off_thread().await;
         info!(name, "learner promoted so that it can take over leadership");
-        // A member campaigns only once it has applied its promotion, so this waits until it has heard of the commit.
+        // A member campaigns only once it has applied its promotion, so this waits until it has heard of the
+        // commit.
         self.check_promotion(&[learner]).await;
         Ok(())
     }

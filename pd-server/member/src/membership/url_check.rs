@@ -1,6 +1,6 @@
-//! Checks that each member can be reached at the URLs that it announces. A member that clients cannot reach must not
-//! lead, because they would get no timestamps. So the leader asks at each URL which member responds there, after every
-//! announcement and from time to time.
+//! Checks that each member can be reached at the URLs that it announces. A member that clients cannot reach
+//! must not lead, because they would get no timestamps. So the leader asks at each URL which member responds
+//! there, after every announcement and from time to time.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,12 +24,12 @@ const PAUSE: Duration = Duration::from_secs(30);
 /// Pause between two checks while a URL is wrong or may be wrong.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a healthy member must be unreachable before its URLs count as wrong. A member that has died still counts as
-/// healthy for [`HEALTHY_MS`].
+/// How long a healthy member must be unreachable before its URLs count as wrong. A member that has died still
+/// counts as healthy for [`HEALTHY_MS`].
 const UNREACHED_MIN: Duration = Duration::from_millis(2 * HEALTHY_MS);
 
-/// How long a leader without other members waits for a store to show that its URLs are right. TiKV sends a store
-/// heartbeat every 10 s.
+/// How long a leader without other members waits for a store to show that its URLs are right. TiKV sends a
+/// store heartbeat every 10 s.
 const STORE_WAIT: Duration = Duration::from_secs(15);
 
 /// Timeout for asking another member whether it reaches the leader.
@@ -88,7 +88,8 @@ impl UrlFindings {
         for (id, result) in results {
             match result {
                 UrlCheckResult::Right => {}
-                // A URL that led to another member stays wrong. That nobody responds is normal for a stopped member.
+                // A URL that led to another member stays wrong. That nobody responds is normal for a stopped
+                // member.
                 UrlCheckResult::Stopped => self.taken.extend(before.taken.remove_entry(&id)),
                 UrlCheckResult::Taken(url) => {
                     self.taken.insert(id, url);
@@ -117,8 +118,8 @@ struct UrlCheckTarget<'a> {
 }
 
 impl Membership {
-    /// Keeps the list of wrong URLs in the member directory up to date. Runs until it is dropped, which happens when
-    /// leadership is lost.
+    /// Keeps the list of wrong URLs in the member directory up to date. Runs until it is dropped, which
+    /// happens when leadership is lost.
     pub(super) async fn check_urls(&self) {
         let directory = self.members.directory();
         let mut changed = directory.changed();
@@ -171,9 +172,9 @@ impl Membership {
         }
     }
 
-    /// Checks the URLs of the leader itself. Behind some routers, a machine cannot reach itself at its public address
-    /// although all others can. So the other members are asked as well. Without other members, a store's heartbeat
-    /// counts.
+    /// Checks the URLs of the leader itself. Behind some routers, a machine cannot reach itself at its public
+    /// address although all others can. So the other members are asked as well. Without other members, a
+    /// store's heartbeat counts.
     async fn own_place(&self, own: &Member) -> UrlCheckResult {
         let others = self.members.directory().others();
         if let Some(local) = only_local(own, &others) {
@@ -187,8 +188,8 @@ impl Membership {
         }
         let tls = self.members.directory().tls();
         let asked = others.values().map(|other| reaches_leader(tls, other, &own.name));
-        let answers: Vec<bool> = join_all(asked).await.into_iter().flatten().collect();
-        if answers.is_empty() || answers.contains(&true) { UrlCheckResult::Right } else { place }
+        let responses: Vec<bool> = join_all(asked).await.into_iter().flatten().collect();
+        if responses.is_empty() || responses.contains(&true) { UrlCheckResult::Right } else { place }
     }
 
     async fn ask(&self, member: &Member, flag: &'static str, urls: &[String]) -> UrlCheckResult {
@@ -200,7 +201,8 @@ impl Membership {
     }
 }
 
-/// Finds a client URL that only programs on the member's own machine can reach, in a group on several machines.
+/// Finds a client URL that only programs on the member's own machine can reach, in a group on several
+/// machines.
 fn only_local(own: &Member, others: &BTreeMap<MemberId, Member>) -> Option<WrongUrl> {
     let is_elsewhere = |other: &Member| other.peer_urls.iter().any(|url| !address::is_local(url));
     let is_local = own.client_urls.iter().all(|url| address::is_local(url));
@@ -246,8 +248,8 @@ impl UrlCheckTarget<'_> {
     }
 }
 
-/// Whether another member reaches the leader as clients do. It forwards this request to the leader. `None` if its
-/// response does not say.
+/// Whether another member reaches the leader as clients do. It forwards this request to the leader. `None` if
+/// its response does not say.
 async fn reaches_leader(tls: &Tls, other: &Member, leader: &str) -> Option<bool> {
     #[derive(Deserialize)]
     struct HealthReply {
@@ -316,7 +318,7 @@ mod tests {
     fn a_url_is_wrong_where_another_member_responds() {
         let UrlCheckResult::Taken(url) = judged(&[("http://a", member(2, 7)), ("http://b", member(1, 7))])
         else {
-            panic!("pd-1 answers there");
+            panic!("pd-1 responds there");
         };
         let text = "announces http://b, where member pd-1 responds; start it again with its own --advertise-client-urls";
         assert_eq!(url.to_string(), text);
@@ -340,7 +342,7 @@ mod tests {
             "it does not know its cluster yet"
         );
         let UrlCheckResult::Unreached(url) = judged(&[("http://a", nobody()), ("http://b", nobody())]) else {
-            panic!("nobody answers");
+            panic!("nobody responds");
         };
         assert!(url.to_string().contains("http://a, where no member responds (connection refused)"), "{url}");
     }

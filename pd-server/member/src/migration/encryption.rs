@@ -1,6 +1,7 @@
 //! Keeps the Regions of a tikv/pd that encrypts them from reaching this member's disk in plain text.
 //!
-//! tikv/pd's API returns Regions decrypted, so a takeover needs none of its keys. It only copies their record for the way back.
+//! tikv/pd's API returns Regions decrypted, so a takeover needs none of its keys. It only copies their record
+//! for the way back.
 
 use std::io;
 
@@ -26,10 +27,11 @@ pub(super) async fn check(old: &OldGroup, config: &Config) -> Result<(), String>
         .to_owned())
 }
 
-/// The same for the files of a stopped tikv/pd. They only show that it has encrypted at some time, so the configuration
-/// must say what is wanted.
+/// The same for the files of a stopped tikv/pd. They only show that it has encrypted at some time, so the
+/// configuration must say what is wanted.
 pub(crate) fn check_files(inheritance: Inheritance, config: &Config) -> io::Result<Inheritance> {
-    if config.encryption.is_wanted.is_some() || !inheritance.records.contains_key(ENCRYPTION_KEYS.as_bytes()) {
+    if config.encryption.is_wanted.is_some() || !inheritance.records.contains_key(ENCRYPTION_KEYS.as_bytes())
+    {
         return Ok(inheritance);
     }
     Err(io::Error::other(

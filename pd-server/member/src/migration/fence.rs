@@ -1,8 +1,8 @@
 //! Fences a running tikv/pd and reads its records, before this member begins its group.
 //!
 //! Until the old group is fenced, nothing in it is changed. The fence is one transaction, see
-//! [`pd_client::old_group`]. Each step can be repeated, so a start that was interrupted is continued by the next one. The
-//! fence names this member, so no other new group can take over the same cluster.
+//! [`pd_client::old_group`]. Each step can be repeated, so a start that was interrupted is continued by the
+//! next one. The fence names this member, so no other new group can take over the same cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,19 +27,20 @@ use crate::{MemberDirectory, StartError, Waiting};
 /// Pause between two checks whether the old group still gives out timestamps.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
-/// A member of the old group that neither rejects timestamps nor gives them out counts as stopped after this time.
-/// tikv/pd reserves timestamps for 5 s, and its leader has a lease of 5 s.
+/// A member of the old group that neither rejects timestamps nor gives them out counts as stopped after this
+/// time. tikv/pd reserves timestamps for 5 s, and its leader has a lease of 5 s.
 const SILENT_MAX: Duration = Duration::from_secs(30);
 
-/// Attempts to fence the old group and to read its records, at one member after the other. The cluster has no PD meanwhile,
-/// so one failed call must not end the start.
+/// Attempts to fence the old group and to read its records, at one member after the other. The cluster has no
+/// PD meanwhile, so one failed call must not end the start.
 const TRIES: usize = 8;
 /// Pause between two of them. The old etcd elects a leader within 3 s.
 const TRY_PAUSE: Duration = Duration::from_millis(500);
 /// Longest wait until the old leader has resigned. Its lease ends soon afterwards anyway.
 const RESIGN_MAX: Duration = Duration::from_secs(2);
 
-/// How far this member's clock may be ahead of the old group's timestamps, which could never return from a jump.
+/// How far this member's clock may be ahead of the old group's timestamps, which could never return from a
+/// jump.
 const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(60);
 
 /// The member that takes the cluster over.
@@ -75,7 +76,8 @@ pub(crate) async fn adopt(
     let own = to_record(directory.own());
     let holder = old.holder().await.map_err(|error| failed(error.to_string()))?;
     if !matches!(&holder, Holder::NewGroup(holder) if holder.member_id == own.member_id) {
-        // The log of a group that has begun may have the cluster, and even its hand-back, before the state has.
+        // The log of a group that has begun may have the cluster, and even its hand-back, before the state
+        // has.
         if directory.agreement().is_some_and(|agreement| agreement.started) {
             let again =
                 permit.map_or("take it over with an empty --data-dir", |_| super::in_place::ALLOW_AGAIN);
@@ -179,8 +181,8 @@ pub(crate) fn after_fence(url: &str, tls: &Tls) -> String {
     )
 }
 
-/// Fences the old group for this member, waits until it has stopped, and reads its last records. `fenced_at` keeps the time
-/// of the fence for the next attempt.
+/// Fences the old group for this member, waits until it has stopped, and reads its last records. `fenced_at`
+/// keeps the time of the fence for the next attempt.
 async fn stop_and_read(
     old: &OldGroup,
     permit: Option<&Permit>,

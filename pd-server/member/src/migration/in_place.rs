@@ -1,8 +1,9 @@
 //! Starts a member in the place of one of tikv/pd, with its name, URLs, flags and data directory.
 //!
-//! The old data stays as it is, and this member keeps its own in a subdirectory that is named after the [`Permit`]. The first
-//! replaced member adopts the cluster from the other old members, and later ones join it. Which of the two a member does
-//! follows from the state of both groups, so an interrupted start is continued by the next one.
+//! The old data stays as it is, and this member keeps its own in a subdirectory that is named after the
+//! [`Permit`]. The first replaced member adopts the cluster from the other old members, and later ones join
+//! it. Which of the two a member does follows from the state of both groups, so an interrupted start is
+//! continued by the next one.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,8 @@ const SUBDIRECTORY: &str = "switch-";
 const ASK_PAUSE: Duration = Duration::from_millis(200);
 const WAITS_FOR: &str =
     "this member needs the one that was replaced first, or else a majority of the members running tikv/pd";
-/// Without this, `adopt --abandon` and a member that has set the fence would send the operator to each other for ever.
+/// Without this, `adopt --abandon` and a member that has set the fence would send the operator to each other
+/// for ever.
 const HAS_NOT_SERVED: &str = "this member has never served, and needs a majority of the members running tikv/pd. To go back, \
     start tikv/pd here and run `pd-ctl adopt --abandon URL`, with --accept-loss if that names this member";
 pub(super) const ALLOW_AGAIN: &str =
@@ -57,8 +59,9 @@ enum Found {
     New(Vec<ServerUrl>),
 }
 
-/// Adapts the configuration of a member whose data directory belongs to tikv/pd, or once did. Before its first start, this waits
-/// until it knows whether to adopt the cluster or to join, and changes nothing on disk.
+/// Adapts the configuration of a member whose data directory belongs to tikv/pd, or once did. Before its
+/// first start, this waits until it knows whether to adopt the cluster or to join, and changes nothing on
+/// disk.
 pub(crate) async fn prepare(config: &mut Config, waiting: &Waiting) -> Result<Option<Replaced>, StartError> {
     let path = config.data_dir.clone();
     // A member that has waited in vain on an emptied directory may have left a record without a group.
@@ -109,7 +112,8 @@ fn has_group(subdirectory: &Path) -> bool {
     data_dir::record_in(subdirectory).is_some_and(|record| record.group.is_some())
 }
 
-/// The switch to which a directory belongs: the time of its permit, the permit if the old files were read, and what they say.
+/// The switch to which a directory belongs: the time of its permit, the permit if the old files were read,
+/// and what they say.
 fn find_switch(path: &Path) -> io::Result<Option<(u64, Option<Permit>, FilesState)>> {
     let is_used = |given_ms: &u64| has_group(&subdirectory(path, *given_ms));
     // tikv/pd cannot have run on a sealed directory.
@@ -185,8 +189,8 @@ impl Replaced {
         others.filter_map(|member| member.client_urls.first().cloned()).collect::<Vec<_>>().join(",")
     }
 
-    /// Makes sure that this process has taken the place of the old member, and does not run on a copy of its directory. Once all
-    /// members are replaced, it is an ordinary member, whose URLs may change.
+    /// Makes sure that this process has taken the place of the old member, and does not run on a copy of its
+    /// directory. Once all members are replaced, it is an ordinary member, whose URLs may change.
     pub(crate) async fn check_place(
         &self,
         config: &Config,
@@ -331,7 +335,8 @@ impl Replaced {
     }
 }
 
-/// Finds the new group among these members. The etcd of tikv/pd lists its members too, but under an ID of its own.
+/// Finds the new group among these members. The etcd of tikv/pd lists its members too, but under an ID of its
+/// own.
 async fn new_group<'a>(
     permit: &Permit,
     tls: &Tls,

@@ -1,6 +1,8 @@
-//! Keeps a tikv/pd from starting beside this group, even on a directory that was emptied or restored and so has no seal.
+//! Keeps a tikv/pd from starting beside this group, even on a directory that was emptied or restored and so
+//! has no seal.
 //!
-//! A starting tikv/pd asks the peer URLs in its `initial-cluster` for `/members`. It exits if they belong to another etcd.
+//! A starting tikv/pd asks the peer URLs in its `initial-cluster` for `/members`. It exits if they belong to
+//! another etcd.
 
 use http::{Request, Response, StatusCode};
 use pd_kv::state::{Phase, StateView};

@@ -1,4 +1,5 @@
-//! The writes that bring this group's copy of the keys of other programs up to the last state of the old etcd.
+//! The writes that bring this group's copy of the keys of other programs up to the last state of the old
+//! etcd.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +9,11 @@ use pd_kv::state::{KeyValue, Op, Revision};
 use proto::memberpb::OldFilesResponse;
 use proto::mvccpb;
 
-/// `own` is this group's whole state. `fence` is the revision of the fence in the old etcd, and `old` the last state there.
+/// `own` is this group's whole state. `fence` is the revision of the fence in the old etcd, and `old` the
+/// last state there.
 ///
-/// A key that has not changed there since the fence keeps what this group has. Its copy is then at least as new, and the first
-/// releases let clients write to it.
+/// A key that has not changed there since the fence keeps what this group has. Its copy is then at least as
+/// new, and the first releases let clients write to it.
 pub(super) fn changes(keys: &Keys, own: &[KeyValue], fence: i64, old: &OldFilesResponse) -> Vec<Op> {
     let own: BTreeMap<&[u8], &KeyValue> = own.iter().map(|record| (record.key.as_ref(), record)).collect();
     let is_alive = |record: &&mvccpb::KeyValue| record.lease == 0 || old.leases.contains_key(&record.lease);
@@ -29,7 +31,8 @@ pub(super) fn changes(keys: &Keys, own: &[KeyValue], fence: i64, old: &OldFilesR
     };
     let mut changes: Vec<Op> = there.values().filter(is_current).map(|record| import(record)).collect();
 
-    // The cluster ID was the last record of the copy. Imported keys have been created at a revision of the old etcd.
+    // The cluster ID was the last record of the copy. Imported keys have been created at a revision of the
+    // old etcd.
     let copied = own.get(keys::CLUSTER_ID).map_or(Revision(0), |record| record.mod_revision);
     let is_written_here = |record: &KeyValue| {
         record.mod_revision > copied && record.create_revision.0 > old.revision.unsigned_abs()

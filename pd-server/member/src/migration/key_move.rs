@@ -79,7 +79,8 @@ impl Migration {
         Ok(())
     }
 
-    /// Returns the last state of the old etcd, once the replaced members have made sure that it has no quorum any more.
+    /// Returns the last state of the old etcd, once the replaced members have made sure that it has no quorum
+    /// any more.
     async fn seal_old_etcd(&self, switch: &Switch, fence: i64) -> Result<Option<OldFilesResponse>, String> {
         let (unreplaced, accepts_loss) =
             (self.unreplaced(&switch.old_members), self.accepts_loss.load(Relaxed));
@@ -178,8 +179,9 @@ fn is_quorum(count: usize, members: &[Member]) -> bool {
     count > members.len() / 2
 }
 
-/// The newest of these logs, if every quorum of the old members includes one of them. Raft's rule for elections then says that it has
-/// every committed entry. `None` also if it lacks `revision`, which is known to be committed.
+/// The newest of these logs, if every quorum of the old members includes one of them. Raft's rule for
+/// elections then says that it has every committed entry. `None` also if it lacks `revision`, which is known
+/// to be committed.
 pub(super) fn newest<'a>(offers: &'a [Offer], members: &[Member], revision: i64) -> Option<&'a Offer> {
     let has_offered =
         |member: &&Member| offers.iter().any(|offer| offer.files.etcd_member_id == member.member_id);

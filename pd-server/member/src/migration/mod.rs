@@ -1,6 +1,7 @@
 //! Moves a cluster from tikv/pd to this group, and back.
 //!
-//! Two things move, one after the other: PD's own work, above all timestamps and IDs, and the keys of other programs in etcd.
+//! Two things move, one after the other: PD's own work, above all timestamps and IDs, and the keys of other
+//! programs in etcd.
 //!
 //! ```text
 //!                                             timestamps, IDs   keys
@@ -16,11 +17,12 @@
 //! ```
 //! Each arrow first takes something away from its owner, durably, and only then gives it to the other side:
 //!
-//! - The [`fence`] is a record in the old etcd that keeps tikv/pd from leading. A new leader serves only once it has seen that the
-//!   fence still stands, and the group stops for good if its [`watch`] finds it gone.
-//! - The keys [move](key_move) when the old etcd can commit nothing more. In place, too many of its members have sealed their
-//!   [files](old_files) for a quorum, and the newest of their logs has every acknowledged write. After `--adopt`, the leader
-//!   freezes it. Until then, all members pass calls for those keys on to the [old etcd](old_etcd).
+//! - The [`fence`] is a record in the old etcd that keeps tikv/pd from leading. A new leader serves only once
+//!   it has seen that the fence still stands, and the group stops for good if its [`watch`] finds it gone.
+//! - The keys [move](key_move) when the old etcd can commit nothing more. In place, too many of its members
+//!   have sealed their [files](old_files) for a quorum, and the newest of their logs has every acknowledged
+//!   write. After `--adopt`, the leader freezes it. Until then, all members pass calls for those keys on to
+//!   the [old etcd](old_etcd).
 //! - A [hand-back](hand_back) is one record, after which the state machine rejects every write.
 //!
 //! A member that gets no response concludes nothing from it. It waits, and its [`Progress`] says what for.
@@ -64,7 +66,8 @@ use crate::{Members, StartError, Waiting};
 /// Longest wait for the disk when the progress is shown.
 const DISPLAY_MAX: Duration = Duration::from_millis(500);
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
-/// After this time, a member that could not read the old group no longer expects the cluster from its own log.
+/// After this time, a member that could not read the old group no longer expects the cluster from its own
+/// log.
 const START_MAX: Duration = Duration::from_secs(10);
 
 /// This member's part in a switch. Without one, it does nothing.
@@ -80,8 +83,8 @@ pub struct Migration {
     accepts_loss: AtomicBool,
     /// No member of tikv/pd is left, so the progress needs no disk.
     is_over: AtomicBool,
-    /// A switch in place as it was last read, for the progress while the disk is slow: its permit, and the members of tikv/pd that
-    /// may still run.
+    /// A switch in place as it was last read, for the progress while the disk is slow: its permit, and the
+    /// members of tikv/pd that may still run.
     in_place: Mutex<(Permit, Vec<Member>)>,
 }
 
@@ -99,10 +102,11 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// The ID of a member in tikv/pd's HTTP routes, which stays that of its predecessor until all members are replaced.
+    /// The ID of a member in tikv/pd's HTTP routes, which stays that of its predecessor until all members are
+    /// replaced.
     ///
-    /// An old member takes `members` from our leader, but `health` from its own etcd. If their IDs differ, tidb-operator 2 takes all
-    /// pods for failed and does not go on.
+    /// An old member takes `members` from our leader, but `health` from its own etcd. If their IDs differ,
+    /// tidb-operator 2 takes all pods for failed and does not go on.
     pub fn listed_id(&self, member: &crate::Member) -> u64 {
         self.old_group.iter().find(|old| old.name == member.name).map_or(member.id.0, |old| old.member_id)
     }
@@ -111,7 +115,8 @@ impl Progress {
 /// Something about the old group for which an operator must act.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// The old etcd may own the keys but does not respond, and the leader lacks the files of these old members.
+    /// The old etcd may own the keys but does not respond, and the leader lacks the files of these old
+    /// members.
     Blocked { names: Vec<String>, is_in_place: bool },
     /// The frozen etcd still runs at this URL.
     Frozen(String),
@@ -146,7 +151,8 @@ struct OldMembers {
     members: Vec<Member>,
     #[prost(int64, tag = "2")]
     fence: i64,
-    /// A leader has watched the fence of a frozen etcd until its members stopped. They cannot start again, so it stands for good.
+    /// A leader has watched the fence of a frozen etcd until its members stopped. They cannot start again, so
+    /// it stands for good.
     #[prost(bool, tag = "3")]
     have_stopped: bool,
 }
@@ -211,7 +217,8 @@ impl Migration {
         Arc::new(Self { kv, members, files, reached, trouble, accepts_loss, is_over, in_place })
     }
 
-    /// Waits until a member that replaces one of tikv/pd has the cluster. Deployment tools stop the next old member afterwards.
+    /// Waits until a member that replaces one of tikv/pd has the cluster. Deployment tools stop the next old
+    /// member afterwards.
     pub(crate) async fn wait_for_cluster(
         &self,
         leadership: &Leadership,
@@ -255,7 +262,8 @@ impl Migration {
         }
     }
 
-    /// Lets a [`Trouble::Blocked`] leader go on with the keys that it can get. Returns false if it is not blocked.
+    /// Lets a [`Trouble::Blocked`] leader go on with the keys that it can get. Returns false if it is not
+    /// blocked.
     pub fn accept_loss(&self) -> bool {
         let is_blocked = matches!(*self.trouble.lock(), Some(Trouble::Blocked { .. }));
         if is_blocked {
@@ -265,8 +273,8 @@ impl Migration {
         is_blocked
     }
 
-    /// Stops waiting for an old member to be replaced. Returns false and changes nothing while the old etcd owns the keys, because
-    /// the member counts for its quorum.
+    /// Stops waiting for an old member to be replaced. Returns false and changes nothing while the old etcd
+    /// owns the keys, because the member counts for its quorum.
     pub async fn forget(&self, writer: &Writer, name: &str) -> Result<bool, KvError> {
         loop {
             let switch = self.switch().await?;

@@ -27,8 +27,9 @@ pub(super) struct Sighting {
 }
 
 impl Migration {
-    /// The member of tikv/pd to which a call for the keys of other programs must go. `None` if this group owns them. The member has
-    /// just served a read, so a write is rarely sent to an etcd that has lost its quorum and would leave the result open.
+    /// The member of tikv/pd to which a call for the keys of other programs must go. `None` if this group
+    /// owns them. The member has just served a read, so a write is rarely sent to an etcd that has lost its
+    /// quorum and would leave the result open.
     ///
     /// # Errors
     /// No etcd has served for some time.

@@ -1,7 +1,8 @@
 //! The files of the tikv/pd that this member has replaced in place.
 //!
-//! They are sealed while this group owns the keys of other programs, so that tikv/pd cannot start on them. Before that, the leader
-//! reads the last writes of the old etcd from them. A hand-back in place writes the state into them, and removes the seal.
+//! They are sealed while this group owns the keys of other programs, so that tikv/pd cannot start on them.
+//! Before that, the leader reads the last writes of the old etcd from them. A hand-back in place writes the
+//! state into them, and removes the seal.
 
 use std::io;
 use std::path::PathBuf;
@@ -27,7 +28,8 @@ use super::inheritance::is_copied;
 use super::{Migration, Switch, Trouble, hand_back};
 use crate::leadership::Leadership;
 
-/// The name of the seal has these parts around the time of the permit. tikv/pd shows it when it fails to start.
+/// The name of the seal has these parts around the time of the permit. tikv/pd shows it when it fails to
+/// start.
 const SEAL: (&str, &str) = ("sealed-by-switch-", ".start-the-new-pd-server-here");
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -138,7 +140,8 @@ impl OldFiles {
         Ok(())
     }
 
-    /// Gives the files back after a hand-back to the old group. Those of a group that another tikv/pd replaces stay sealed.
+    /// Gives the files back after a hand-back to the old group. Those of a group that another tikv/pd
+    /// replaces stay sealed.
     fn give_back(
         &self,
         state: &mut FilesState,
@@ -212,7 +215,8 @@ impl Migration {
         files.with(adjust).await
     }
 
-    /// Notices a hand-back that this member has missed. Its group may never have a leader again, so it asks the old one.
+    /// Notices a hand-back that this member has missed. Its group may never have a leader again, so it asks
+    /// the old one.
     async fn look_for_missed_hand_back(&self, files: &Arc<OldFiles>, leadership: &Leadership) {
         let has_leader = || leadership.is_leading() || leadership.hears_leader();
         loop {

@@ -1,4 +1,5 @@
-//! Requests to tikv/pd's HTTP API. Over gRPC, it does not return the sizes of Regions, which the planner needs.
+//! Requests to tikv/pd's HTTP API. Over gRPC, it does not return the sizes of Regions, which the planner
+//! needs.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -79,8 +80,8 @@ pub(super) async fn resign(tls: &Tls, leader: &str, members: &[Member], own: &Me
     ask(tls, leader, Method::POST, &resign_route(leader, members, own)).await.map(drop)
 }
 
-/// Left to itself, the leader could pass etcd's leadership to the member that this one has replaced. etcd would then drop
-/// writes until it gives up.
+/// Left to itself, the leader could pass etcd's leadership to the member that this one has replaced. etcd
+/// would then drop writes until it gives up.
 fn resign_route(leader: &str, members: &[Member], own: &Member) -> String {
     let may_lead = |member: &&Member| {
         !member.client_urls.iter().any(|url| url == leader || own.client_urls.contains(url))
@@ -96,7 +97,8 @@ pub(super) async fn settings(tls: &Tls, url: &str) -> Result<serde_json::Value, 
     serde_json::from_slice(&body).map_err(|error| format!("its configuration: {error}"))
 }
 
-/// Reads all Regions that the old leader knows, and adds them to `regions` after `adjust`. Returns their number.
+/// Reads all Regions that the old leader knows, and adds them to `regions` after `adjust`. Returns their
+/// number.
 pub(crate) async fn regions(
     mut pages: RegionPages,
     regions: &Arc<Regions>,
@@ -118,7 +120,8 @@ pub(crate) async fn regions(
     Ok(count)
 }
 
-/// One pass over the Regions of the old group, in the order of their keys. A single list of all could exhaust its memory.
+/// One pass over the Regions of the old group, in the order of their keys. A single list of all could exhaust
+/// its memory.
 pub struct RegionPages {
     tls: Tls,
     url: String,

@@ -1,8 +1,8 @@
-//! Reads the cluster of a running tikv/pd for a shadow (`--shadow`), and knows how old the data is. Nothing here writes to
-//! that tikv/pd or asks it for a timestamp.
+//! Reads the cluster of a running tikv/pd for a shadow (`--shadow`), and knows how old the data is. Nothing
+//! here writes to that tikv/pd or asks it for a timestamp.
 //!
-//! A shadow is a group of one member in a temporary directory. It starts from tikv/pd's records like a takeover, but without
-//! the fence, and `pd-cluster` then keeps its copy up to date.
+//! A shadow is a group of one member in a temporary directory. It starts from tikv/pd's records like a
+//! takeover, but without the fence, and `pd-cluster` then keeps its copy up to date.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,11 +29,11 @@ use super::{encryption, old_http};
 use crate::region_sync::Regions;
 use crate::{StartError, Waiting};
 
-/// After a long read, the shadow pauses this many times as long as the read took. So each kind of read occupies tikv/pd for
-/// at most 2 % of the time, and a busy tikv/pd is asked less often.
+/// After a long read, the shadow pauses this many times as long as the read took. So each kind of read
+/// occupies tikv/pd for at most 2 % of the time, and a busy tikv/pd is asked less often.
 pub const REST: u32 = 50;
-/// Heartbeats age for this long after they were read, and then keep their age. Otherwise all stores would look dead while only
-/// tikv/pd is out of reach.
+/// Heartbeats age for this long after they were read, and then keep their age. Otherwise all stores would
+/// look dead while only tikv/pd is out of reach.
 const AGEING_MAX: Duration = Duration::from_secs(5);
 
 /// The parts of the cluster, each of which is read at its own pace.
@@ -126,7 +126,8 @@ impl Shadow {
         self.known.lock().records = Arc::new(records);
     }
 
-    /// Notes how a read ended that began at `began_ms`. After a failure, the next read looks for the leader again.
+    /// Notes how a read ended that began at `began_ms`. After a failure, the next read looks for the leader
+    /// again.
     pub fn note(&self, part: Part, began_ms: u64, result: Result<(), String>) {
         let mut known = self.known.lock();
         let has_failed = |known: &Known| known.reads.iter().any(|(_, error)| error.is_some());
@@ -170,7 +171,8 @@ impl Shadow {
         let mut known = self.known.lock();
         let mut before = std::mem::take(&mut known.heartbeats);
         for (store, stats) in stores {
-            // A new leader of tikv/pd starts with times that are minutes old, and without the rest of the heartbeat.
+            // A new leader of tikv/pd starts with times that are minutes old, and without the rest of the
+            // heartbeat.
             let newer = before.remove(&store.id).filter(|(at_ns, _)| *at_ns >= store.last_heartbeat);
             known.heartbeats.insert(store.id, newer.unwrap_or((store.last_heartbeat, stats)));
         }
@@ -233,8 +235,9 @@ impl Shadow {
     }
 }
 
-/// After a restart, tikv/pd knows no leader of a Region until that reports, and one without a quorum never does. The planner
-/// would drop such a Region, and so hide the outage. Later passes need no guess, because the planner keeps what it knows.
+/// After a restart, tikv/pd knows no leader of a Region until that reports, and one without a quorum never
+/// does. The planner would drop such a Region, and so hide the outage. Later passes need no guess, because
+/// the planner keeps what it knows.
 fn assume_leader(report: &mut RegionReport) {
     if report.leader.id.0 == 0 {
         let voter = report.meta.peers.iter().find(|peer| peer.role != PeerRole::Learner);

@@ -1,5 +1,5 @@
-//! Notices a tikv/pd that a deployment tool has installed by accident. It cannot start, so the operator must learn of it before
-//! further members restart.
+//! Notices a tikv/pd that a deployment tool has installed by accident. It cannot start, so the operator must
+//! learn of it before further members restart.
 
 use std::fs::File;
 use std::io::Read;
@@ -43,8 +43,8 @@ impl StrayTikvPd {
     }
 }
 
-/// Keeps checking the file from which this process was started, because tiup replaces it on all hosts before it restarts the
-/// first member.
+/// Keeps checking the file from which this process was started, because tiup replaces it on all hosts before
+/// it restarts the first member.
 pub async fn watch_program(path: PathBuf, members: Members) {
     loop {
         let path = path.clone();

@@ -1,4 +1,5 @@
-//! The leader's watch over the old group: whether the fence stands, whether the keys can move, and which old members are left.
+//! The leader's watch over the old group: whether the fence stands, whether the keys can move, and which old
+//! members are left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -49,8 +50,8 @@ impl Drop for Reporting<'_> {
 }
 
 impl Migration {
-    /// Waits until it is certain that tikv/pd has not taken the cluster back. A new leader must not serve before, because the fence
-    /// may have been removed while this group was down.
+    /// Waits until it is certain that tikv/pd has not taken the cluster back. A new leader must not serve
+    /// before, because the fence may have been removed while this group was down.
     pub(crate) async fn confirm_fence(&self, writer: &Writer) -> Result<(), KvError> {
         let (began, _reporting) = (Instant::now(), Reporting(self));
         loop {
@@ -80,11 +81,13 @@ impl Migration {
                 }
             };
             match stands {
-                // After `--adopt`, the operator stops the old members as soon as this one serves, so the keys move first.
+                // After `--adopt`, the operator stops the old members as soon as this one serves, so the keys
+                // move first.
                 Some(true) if switch.owns_keys && switch.permit.is_none() => {
                     let etcd = Etcd::begin(writer.clone(), switch.keys, Limits::new().transactions.clone())?;
                     self.try_to_move(writer, &etcd).await;
-                    // Further attempts are limited, because timestamps must not wait for keys that cannot move.
+                    // Further attempts are limited, because timestamps must not wait for keys that cannot
+                    // move.
                     let until = Instant::now() + SILENCE_MAX;
                     self.move_keys(writer, &etcd, || Instant::now() < until).await;
                     return Ok(());
@@ -116,10 +119,10 @@ impl Migration {
         tokio::join!(self.move_keys(&writer, &etcd, || true), watch);
     }
 
-    async fn move_keys(&self, writer: &Writer, etcd: &Etcd, goes_on: impl Fn() -> bool) {
+    async fn move_keys(&self, writer: &Writer, etcd: &Etcd, should_continue: impl Fn() -> bool) {
         let mut attempts = interval(MOVE_PAUSE);
         attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while writer.phase() == Phase::OldEtcdServes && goes_on() {
+        while writer.phase() == Phase::OldEtcdServes && should_continue() {
             attempts.tick().await;
             self.try_to_move(writer, etcd).await;
         }
@@ -188,7 +191,8 @@ impl Migration {
             }
             (false, false, None) => {}
         }
-        // Clients that know only the old addresses renew their leases at the frozen etcd, and must not lose them here.
+        // Clients that know only the old addresses renew their leases at the frozen etcd, and must not lose
+        // them here.
         for lease in &heard.leases {
             etcd.keep_alive(*lease);
         }
@@ -196,8 +200,8 @@ impl Migration {
         Ok(true)
     }
 
-    /// Whether this etcd keeps tikv/pd from leading, for this group. A new tikv/pd at the addresses of a frozen one has a fence of its
-    /// own once a hand-back to it has begun.
+    /// Whether this etcd keeps tikv/pd from leading, for this group. A new tikv/pd at the addresses of a
+    /// frozen one has a fence of its own once a hand-back to it has begun.
     async fn is_fenced(&self, switch: &Switch, sighting: &Sighting) -> Option<bool> {
         if switch.owns_keys || sighting.fence.is_none_or(|fence| fence == switch.fence) {
             return Some(sighting.fence == Some(switch.fence));
@@ -206,7 +210,8 @@ impl Migration {
         Some(self.members.list().iter().any(|member| member.id.0 == holder.member_id))
     }
 
-    /// Whether each old address refuses connections or belongs to this group. A silent member may be running behind a partition.
+    /// Whether each old address refuses connections or belongs to this group. A silent member may be running
+    /// behind a partition.
     async fn have_stopped(&self, switch: &Switch) -> bool {
         let (tls, own) = (self.members.directory().tls(), self.members.list());
         let urls = switch.old_members.iter().flat_map(|member| &member.client_urls);

@@ -14,8 +14,8 @@ const NUMBERS: usize = 6;
 #[error("the records of the Regions are damaged")]
 pub struct Damaged;
 
-/// Writes one record after the other. It reads each Region in place and reuses its own memory, because a member encodes
-/// all its Regions again and again while stores report them to an empty PD.
+/// Writes one record after the other. It reads each Region in place and reuses its own memory, because a
+/// member encodes all its Regions again and again while stores report them to an empty PD.
 #[derive(Debug, Default)]
 pub struct Encoder {
     records: Vec<u8>,
@@ -213,8 +213,8 @@ pub(super) mod tests {
         let whole = encode(&[region(1, 0, 5), region(2, 5, 6)]);
         let first = encode(&[region(1, 0, 5)]).len();
         for len in 1..whole.len() {
-            // A part that ends within a record is damaged. A part that ends between two records is valid, and has fewer
-            // Regions.
+            // A part that ends within a record is damaged. A part that ends between two records is valid, and
+            // has fewer Regions.
             let mut count = 0;
             let decoded = decode(&whole[..len], |_| count += 1);
             assert_eq!(decoded.is_ok(), count == 1 && first == len);

@@ -1,7 +1,7 @@
 //! The file in which a member keeps its Regions over a restart. `docs/internals/regions.md` describes it.
 //!
-//! The file only makes a start faster, because stores report their Regions anyway. So changes are written without a
-//! sync, and a damaged part is left out.
+//! The file only makes a start faster, because stores report their Regions anyway. So changes are written
+//! without a sync, and a damaged part is left out.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
@@ -33,8 +33,9 @@ const BLOCK_BYTES_MAX: u32 = 64 << 20;
 const RECORD_BYTES: u64 = 40;
 /// Limit for the number of Regions for which memory is allocated in advance.
 const REGIONS_EXPECTED_MAX: u64 = 1 << 24;
-/// The whole file is written again once more bytes are appended than this, and than one in `APPENDED_SHARE` of the whole.
-/// Appended Regions are not in key order, and the next start takes three times as long to read such a Region.
+/// The whole file is written again once more bytes are appended than this, and than one in `APPENDED_SHARE`
+/// of the whole. Appended Regions are not in key order, and the next start takes three times as long to read
+/// such a Region.
 const APPENDED_BYTES_MIN: u64 = 1 << 20;
 const APPENDED_SHARE: u64 = 8;
 

@@ -1,5 +1,5 @@
-//! A follower asks the leader for the Regions that have changed. The leader responds once there are changes, or after
-//! 200 ms.
+//! A follower asks the leader for the Regions that have changed. The leader responds once there are changes,
+//! or after 200 ms.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,8 +19,8 @@ use super::codec::{Damaged, decode};
 use crate::MemberDirectory;
 use crate::leadership::Leadership;
 
-/// Pause between two requests when the follower has all changes. It is short, because a store can take one minute to
-/// report a change again after the leader has failed.
+/// Pause between two requests when the follower has all changes. It is short, because a store can take one
+/// minute to report a change again after the leader has failed.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Pause after a request that got no response.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
@@ -31,8 +31,8 @@ const RESPONSE_MAX: Duration = Duration::from_secs(5);
 /// How far a follower has received the leader's Regions.
 #[derive(Debug, Default)]
 pub(super) struct Follower {
-    /// The index of this member that has these Regions. An index that was read from the file again may lack some of
-    /// them.
+    /// The index of this member that has these Regions. An index that was read from the file again may lack
+    /// some of them.
     own_index_id: u64,
     index_id: u64,
     mark: u64,
@@ -58,8 +58,8 @@ impl Follower {
     }
 }
 
-/// Puts the Regions of a response into the index. The index rejects Regions that are older than its own, except after an
-/// unsafe recovery.
+/// Puts the Regions of a response into the index. The index rejects Regions that are older than its own,
+/// except after an unsafe recovery.
 pub(super) fn put(index: &mut RegionIndex, now: Time, response: &RegionsResponse) -> Result<(), Damaged> {
     index.note_removed_stores(response.removed_stores.iter().copied().map(StoreId));
     let mut refused = Vec::new();
@@ -68,7 +68,8 @@ pub(super) fn put(index: &mut RegionIndex, now: Time, response: &RegionsResponse
             refused.push(region.clone());
         }
     });
-    // A Region may have been rejected because it overlaps one that a later Region of the response has replaced.
+    // A Region may have been rejected because it overlaps one that a later Region of the response has
+    // replaced.
     for region in refused {
         let _ = index.put(now, &region);
     }

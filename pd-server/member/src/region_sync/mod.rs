@@ -1,9 +1,9 @@
-//! The Regions that this member knows, whether or not it leads. They let a new leader serve lookups immediately, and a
-//! follower serve them if its client allows that.
+//! The Regions that this member knows, whether or not it leads. They let a new leader serve lookups
+//! immediately, and a follower serve them if its client allows that.
 //!
-//! There is one index, and it has one owner at a time. While another member leads, [`follow`] keeps the index up to
-//! date. While this member leads, its planner has the index and gives it back at the end. A thread writes changes to a
-//! [`file`](mod@file).
+//! There is one index, and it has one owner at a time. While another member leads, [`follow`] keeps the index
+//! up to date. While this member leads, its planner has the index and gives it back at the end. A thread
+//! writes changes to a [`file`](mod@file).
 
 mod codec;
 mod file;
@@ -30,15 +30,15 @@ use unread_regions::UnreadRegions;
 
 use self::file::RegionFile;
 
-/// The planner's clock shows this time (1 year, in ms) when the process starts, so that stored times from before the
-/// start have a place. Older times count as 0. The clock does not use wall time, because the index stores times in few
-/// bits.
+/// The planner's clock shows this time (1 year, in ms) when the process starts, so that stored times from
+/// before the start have a place. Older times count as 0. The clock does not use wall time, because the index
+/// stores times in few bits.
 pub const BEGIN: Time = Time(365 * 24 * 3_600 * 1_000);
 
 /// Interval of writes to the file. Several changes of one Region within this time are written once.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
-/// A full write is followed by a rest of this many times its duration. During the rest, only few changes are written,
-/// because a leader that receives many new Regions needs the CPU time.
+/// A full write is followed by a rest of this many times its duration. During the rest, only few changes are
+/// written, because a leader that receives many new Regions needs the CPU time.
 const REST_PER_WRITE: u32 = 20;
 /// Longest rest, because unwritten changes are lost if all members are killed at the same time.
 const REST_MAX: Duration = Duration::from_secs(5);
@@ -47,8 +47,8 @@ const RESTING_REGIONS: usize = 1_000;
 const WRITE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Longest wait until the file has new Regions. A million take a second.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
-/// Longest wait for the planner of the former leader term, which normally ends within milliseconds. A planner that
-/// takes longer hangs, and its index is given up.
+/// Longest wait for the planner of the former leader term, which normally ends within milliseconds. A planner
+/// that takes longer hangs, and its index is given up.
 const GIVEN_BACK_WITHIN: Duration = Duration::from_secs(5);
 /// A follower serves lookups only if it had all of the leader's Regions at most this long ago.
 const BEHIND_MAX_MS: u64 = 1_000;
@@ -97,8 +97,8 @@ impl KnownRegions {
     }
 }
 
-/// The right to give the index back. If a planner drops this without doing so, its index is lost, and the Regions are
-/// read from the file again.
+/// The right to give the index back. If a planner drops this without doing so, its index is lost, and the
+/// Regions are read from the file again.
 pub struct Loan {
     regions: Arc<Regions>,
     number: u64,
@@ -200,7 +200,8 @@ impl Regions {
         }
     }
 
-    /// Lends the index to a planner. Waits until the file has been read, or until the former planner has ended.
+    /// Lends the index to a planner. Waits until the file has been read, or until the former planner has
+    /// ended.
     pub fn lend(self: &Arc<Self>) -> (RegionIndex, Loan) {
         let deadline = Instant::now() + GIVEN_BACK_WITHIN;
         let mut place = self.place.lock();
@@ -228,7 +229,8 @@ impl Regions {
         (index, Loan { regions: Arc::clone(self), number })
     }
 
-    /// Adds Regions that another group knew, before this member has a planner. Blocks until the file has been read.
+    /// Adds Regions that another group knew, before this member has a planner. Blocks until the file has been
+    /// read.
     pub fn add(self: &Arc<Self>, reports: &[RegionReport]) {
         let (mut index, loan) = self.lend();
         for report in reports {
@@ -238,7 +240,8 @@ impl Regions {
         loan.give_back(index);
     }
 
-    /// Waits until the file has all Regions. The wait is limited, because stores can report the Regions again.
+    /// Waits until the file has all Regions. The wait is limited, because stores can report the Regions
+    /// again.
     pub async fn written(&self) {
         let newest = self.known().reader.changes();
         let has_all = async {
@@ -322,8 +325,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes up to `most` changes. The whole file is written only if there is no such limit. With a limit, changes are
-    /// appended even if the file should be written as a whole soon.
+    /// Writes up to `most` changes. The whole file is written only if there is no such limit. With a limit,
+    /// changes are appended even if the file should be written as a whole soon.
     fn write(&mut self, known: &KnownRegions, most: usize) -> std::io::Result<()> {
         let reader = &known.reader;
         let is_limited = most < usize::MAX;

@@ -1,5 +1,5 @@
-//! The leader sends its Regions to the other members, at its peer URLs. It keeps no state for them, because each
-//! request says where to continue.
+//! The leader sends its Regions to the other members, at its peer URLs. It keeps no state for them, because
+//! each request says where to continue.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};

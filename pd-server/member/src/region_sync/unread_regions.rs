@@ -1,5 +1,5 @@
-//! Serves lookups from the file while this member is still loading it, which takes seconds for a million Regions.
-//! Otherwise clients would have to wait after all members have restarted together.
+//! Serves lookups from the file while this member is still loading it, which takes seconds for a million
+//! Regions. Otherwise clients would have to wait after all members have restarted together.
 
 use std::ops::Range;
 
@@ -9,8 +9,8 @@ use scheduler::{RegionIndex, RegionReader, RegionReport, RegionView, Time};
 use super::codec::{decode, first_start_key};
 use super::file::FileContent;
 
-/// The Regions of a file that are not in the index yet. A lookup decodes the block that contains the key, and keeps
-/// nothing.
+/// The Regions of a file that are not in the index yet. A lookup decodes the block that contains the key, and
+/// keeps nothing.
 #[derive(Debug)]
 pub struct UnreadRegions {
     bytes: Bytes,

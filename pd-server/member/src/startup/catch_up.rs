@@ -1,4 +1,5 @@
-//! Finds out when a member that has just started works in its group. Until then, a rolling restart must not stop the next one.
+//! Finds out when a member that has just started works in its group. Until then, a rolling restart must not
+//! stop the next one.
 
 use std::time::Duration;
 

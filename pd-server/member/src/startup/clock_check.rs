@@ -1,6 +1,6 @@
-//! Checks the wall clock of a member that has no others to compare it with. A clock that is ahead would move timestamps
-//! into the future, and they could never go back. A clock that is days ahead of the last timestamp is normal, because
-//! the member may have been stopped.
+//! Checks the wall clock of a member that has no others to compare it with. A clock that is ahead would move
+//! timestamps into the future, and they could never go back. A clock that is days ahead of the last timestamp
+//! is normal, because the member may have been stopped.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,8 @@ const OFF_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 const BEHIND_MAX: Duration = Duration::from_secs(10);
 /// Most files that are checked. A data directory has some dozens.
 const FILES_MAX: usize = 10_000;
-/// Directory of systemd's time service. It exists while the service runs, and contains a file while the clock is
-/// synchronised.
+/// Directory of systemd's time service. It exists while the service runs, and contains a file while the clock
+/// is synchronised.
 const TIME_SERVICE: &str = "/run/systemd/timesync";
 
 /// Facts about the time that do not come from the clock.
@@ -33,8 +33,8 @@ impl Facts {
         Self { files: files(data_dir), is_unsynchronised: is_unsynchronised(Path::new(TIME_SERVICE)) }
     }
 
-    /// Returns a reason to doubt the clock, if there is one. `now_ns` is the time of the clock, and `bound_ns` the last
-    /// bound of timestamps.
+    /// Returns a reason to doubt the clock, if there is one. `now_ns` is the time of the clock, and
+    /// `bound_ns` the last bound of timestamps.
     pub(crate) fn doubt(&self, now_ns: u64, bound_ns: u64) -> Option<String> {
         let now = UNIX_EPOCH + Duration::from_nanos(now_ns);
         let newest = self.files.iter().max()?;
@@ -52,15 +52,16 @@ impl Facts {
         })
     }
 
-    /// Returns a reason to doubt the clock at the start from a snapshot. A clock that is behind the snapshot would repeat
-    /// timestamps that were given out after it.
+    /// Returns a reason to doubt the clock at the start from a snapshot. A clock that is behind the snapshot
+    /// would repeat timestamps that were given out after it.
     pub(crate) fn warning_if_behind(now_ns: u64, bound_ns: u64) -> Option<String> {
         let behind = Duration::from_nanos(bound_ns.saturating_sub(now_ns));
         (behind > BEHIND_MAX)
             .then(|| format!("the snapshot has timestamps {} ahead of the wall clock", rounded(behind)))
     }
 
-    /// Sets the modification time of files from the future to now, so that they cause no doubt at the next start.
+    /// Sets the modification time of files from the future to now, so that they cause no doubt at the next
+    /// start.
     pub fn accept(&self) {
         let now = SystemTime::now();
         for (_, path) in self.files.iter().filter(|(changed, _)| *changed > now) {

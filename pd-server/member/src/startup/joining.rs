@@ -1,5 +1,5 @@
-//! How a new member joins a running group. It checks whether there is one, and asks the members in `--join` and the
-//! members that those name, until the leader has added it.
+//! How a new member joins a running group. It checks whether there is one, and asks the members in `--join`
+//! and the members that those name, until the leader has added it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,8 +38,8 @@ struct MemberResponses {
     reasons: BTreeSet<String>,
 }
 
-/// Checks that these URLs belong to one cluster, as far as their members respond. This happens before anything is
-/// written, here or in the group.
+/// Checks that these URLs belong to one cluster, as far as their members respond. This happens before
+/// anything is written, here or in the group.
 ///
 /// # Errors
 /// The URLs belong to more than one cluster.
@@ -53,8 +53,8 @@ pub async fn look_before_joining(
     MemberResponses::of(tls, &urls).await.one_cluster()
 }
 
-/// Returns whether a group is running at one of these URLs. A member in a group lists its members, and any other one
-/// responds that it is not started.
+/// Returns whether a group is running at one of these URLs. A member in a group lists its members, and any
+/// other one responds that it is not started.
 ///
 /// # Errors
 /// The URLs belong to more than one cluster.
@@ -64,8 +64,8 @@ pub(crate) async fn runs(tls: &Tls, urls: &BTreeSet<String>) -> Result<bool, Oth
     Ok(!survey.by_url.is_empty())
 }
 
-/// Waits until a group is running at one of these URLs while this member has no agreement. With an agreement, the
-/// running group may be the one that this member agreed on.
+/// Waits until a group is running at one of these URLs while this member has no agreement. With an agreement,
+/// the running group may be the one that this member agreed on.
 ///
 /// # Errors
 /// The URLs belong to more than one cluster.
@@ -84,8 +84,8 @@ pub(super) async fn until_runs(
     }
 }
 
-/// Asks the group at `urls` to add this member as a learner. Waits for as long as the group has no leader. Returns all
-/// members, including this one. Asking again does no harm.
+/// Asks the group at `urls` to add this member as a learner. Waits for as long as the group has no leader.
+/// Returns all members, including this one. Asking again does no harm.
 ///
 /// # Errors
 /// The group rejects this member, or the URLs belong to more than one cluster.
@@ -103,8 +103,8 @@ pub async fn join(
         for url in survey.candidates() {
             let own = directory.own();
             if own.client_urls.contains(&url) {
-                // The group has added this member, but the response was lost. This URL is its own, where nobody responds
-                // yet.
+                // The group has added this member, but the response was lost. This URL is its own, where
+                // nobody responds yet.
                 continue;
             }
             let handshake = directory.identity().to_bytes();
@@ -117,7 +117,7 @@ pub async fn join(
                 Err(MemberCallError::Refused(reason)) => {
                     return Err(MemberRefused::new("of the group".into(), url, reason).into());
                 }
-                Err(MemberCallError::Unanswered(reason)) => {
+                Err(MemberCallError::Outstanding(reason)) => {
                     reasons.insert(format!("{url}: {reason}"));
                 }
             }
@@ -143,7 +143,7 @@ impl MemberResponses {
                 Ok(response) => {
                     survey.by_url.insert(url.clone(), response);
                 }
-                Err(MemberCallError::Refused(reason) | MemberCallError::Unanswered(reason)) => {
+                Err(MemberCallError::Refused(reason) | MemberCallError::Outstanding(reason)) => {
                     survey.reasons.insert(format!("{url}: {reason}"));
                 }
             }
@@ -171,8 +171,8 @@ impl MemberResponses {
     }
 }
 
-/// The members in the form that this member saves. It learns the incarnations of the others later, from the replicated
-/// records.
+/// The members in the form that this member saves. It learns the incarnations of the others later, from the
+/// replicated records.
 fn agreed(directory: &MemberDirectory, members: Vec<etcd::Member>) -> Vec<AgreedMember> {
     let own = directory.identity().agreed_member();
     let others =
@@ -192,12 +192,12 @@ fn agreed(directory: &MemberDirectory, members: Vec<etcd::Member>) -> Vec<Agreed
 mod tests {
     use super::*;
 
-    fn survey(answers: &[(&str, u64, &str)]) -> MemberResponses {
-        let answers = answers.iter().map(|(url, cluster, client_url)| {
+    fn survey(responses: &[(&str, u64, &str)]) -> MemberResponses {
+        let responses = responses.iter().map(|(url, cluster, client_url)| {
             let member = etcd::Member { client_ur_ls: vec![(*client_url).into()], ..etcd::Member::default() };
             ((*url).to_owned(), (*cluster, vec![member]))
         });
-        MemberResponses { by_url: answers.collect(), ..MemberResponses::default() }
+        MemberResponses { by_url: responses.collect(), ..MemberResponses::default() }
     }
 
     #[test]

@@ -1,11 +1,11 @@
-//! How a member gets into its group. It begins a new group with the others of `initial-cluster`, joins a running one,
-//! or continues from its data directory.
+//! How a member gets into its group. It begins a new group with the others of `initial-cluster`, joins a
+//! running one, or continues from its data directory.
 //!
-//! `--initial-cluster` and `--join` can be given together, so that one command line works for ever, with a new, a full
-//! or a lost data directory. A member with a new directory then first checks whether a group is running, and begins one only
-//! if there is none. This never creates a second group. A group begins only after all members of `initial-cluster` have
-//! saved their agreement. So a running group has never agreed with a directory that has no agreement, and each of its
-//! members rejects such a directory.
+//! `--initial-cluster` and `--join` can be given together, so that one command line works for ever, with a
+//! new, a full or a lost data directory. A member with a new directory then first checks whether a group is
+//! running, and begins one only if there is none. This never creates a second group. A group begins only
+//! after all members of `initial-cluster` have saved their agreement. So a running group has never agreed
+//! with a directory that has no agreement, and each of its members rejects such a directory.
 
 pub(crate) mod catch_up;
 pub(crate) mod clock_check;
@@ -29,8 +29,8 @@ use crate::StartError;
 use crate::membership::discovery::agree;
 use crate::membership::member_directory::MemberDirectory;
 
-/// Starts this member's part of the group. A new member first waits for the agreement of all members, or until the
-/// running group has added it. Others continue from disk.
+/// Starts this member's part of the group. A new member first waits for the agreement of all members, or
+/// until the running group has added it. Others continue from disk.
 ///
 /// # Errors
 /// The data directory or the Raft log cannot be used, or other members reject this one.
@@ -54,9 +54,9 @@ pub async fn begin(
         None if directory.joins() => {
             return Err(DataDirError::HalfJoined { path: data_dir.path().to_path_buf(), name: name() }.into());
         }
-        // The group has added this member, but its log is empty. Either it has received nothing yet, or it has lost its
-        // log and with it its votes. The leader knows which, and rejects a member that lost them before it can do harm
-        // (rule 3).
+        // The group has added this member, but its log is empty. Either it has received nothing yet, or it
+        // has lost its log and with it its votes. The leader knows which, and rejects a member that lost them
+        // before it can do harm (rule 3).
         Some(agreement) if directory.joins() && runtime.is_log_empty(PD_GROUP)? => {
             // Ask only the members of the group that added this one, because --join may name others by now.
             let others =
@@ -85,8 +85,8 @@ pub async fn begin(
         runtime.handle().set_election_timeout(PD_GROUP, minimum);
     }
     if !started {
-        // This comes after the log is created. If the start is interrupted in between, the next one finds the log and
-        // continues from it.
+        // This comes after the log is created. If the start is interrupted in between, the next one finds the
+        // log and continues from it.
         directory.agree(members, true)?;
         info!("{}", if directory.joins() { "the group was joined" } else { "the group has started" });
     }
@@ -94,8 +94,8 @@ pub async fn begin(
     Ok(())
 }
 
-/// The first start of a member with --join. It joins the running group, or begins one with the others if none is
-/// running.
+/// The first start of a member with --join. It joins the running group, or begins one with the others if none
+/// is running.
 async fn first_start(
     config: &Config,
     directory: &MemberDirectory,
@@ -105,7 +105,8 @@ async fn first_start(
     let mut urls = texts(&config.join);
     // --join may be outdated, and one of the initial members may already be in a group.
     urls.extend(directory.others_configured().flat_map(|member| texts(&member.peer_urls)));
-    // A directory that has started to join must never begin a group, because the group may have added it already.
+    // A directory that has started to join must never begin a group, because the group may have added it
+    // already.
     if config.may_begin() && !directory.joins() {
         if let Some(members) = begin_unless_one_runs(directory, &urls, waiting).await? {
             return Ok(members);

@@ -78,9 +78,9 @@ impl From<raft_core::Error> for StartError {
 }
 
 impl StartError {
-    /// True if another start with the same directory and command would fail in the same way. A service manager should then
-    /// not restart the process. This is false if the group rejects the member, because its old entry may soon be
-    /// removed there, and then it can join.
+    /// True if another start with the same directory and command would fail in the same way. A service
+    /// manager should then not restart the process. This is false if the group rejects the member, because
+    /// its old entry may soon be removed there, and then it can join.
     pub fn is_final(&self) -> bool {
         match self {
             Self::DataDir(error) => error.is_final(),
@@ -99,8 +99,8 @@ impl StartError {
         }
     }
 
-    /// The error for a state that cannot be opened. A full disk has its own text, because a person could otherwise
-    /// replace the member without need.
+    /// The error for a state that cannot be opened. A full disk has its own text, because a person could
+    /// otherwise replace the member without need.
     pub fn of_state(error: io::Error) -> Self {
         let remedy = match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room on its disk",

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The text of what the member waits for. Cheap to clone. It grows only with the members named on the command line.
+/// The text of what the member waits for. Cheap to clone. It grows only with the members named on the command
+/// line.
 #[derive(Clone)]
 pub struct Waiting {
     text: Arc<Mutex<String>>,
-    /// The member starts in the place of one of tikv/pd. Deployment tools must not stop the next member before it serves.
+    /// The member starts in the place of one of tikv/pd. Deployment tools must not stop the next member
+    /// before it serves.
     pub replaces_tikv_pd: bool,
 }
 
@@ -35,7 +37,8 @@ impl Waiting {
         *self.text.lock() = text;
     }
 
-    /// Shortens the error of another member. One that waits too says why, so two of them would quote each other without end.
+    /// Shortens the error of another member. One that waits too says why, so two of them would quote each
+    /// other without end.
     pub(crate) fn quote(error: &str) -> String {
         error.split_inclusive("server not started").next().unwrap_or_default().to_owned()
     }

@@ -1,4 +1,5 @@
-//! The reason why a caller was admitted. A call can last for days, so it must notice when that reason no longer holds.
+//! The reason why a caller was admitted. A call can last for days, so it must notice when that reason no
+//! longer holds.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -22,7 +23,8 @@ pub(super) enum Admission {
         name: String,
         /// The result of [`Users::restricted_to`] at the admission.
         account: Box<Users>,
-        /// The last revision of all users that had this account, which saves the comparison for most messages.
+        /// The last revision of all users that had this account, which saves the comparison for most
+        /// messages.
         checked: AtomicU64,
     },
 }

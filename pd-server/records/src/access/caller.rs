@@ -13,8 +13,8 @@ use super::{AccessError, CallerRole, Need};
 
 /// Header with the token of a user, as etcd's clients send it.
 const TOKEN: HeaderName = HeaderName::from_static("token");
-/// Header with the common name of a client's certificate, in hexadecimal. Only members may send it, with the requests that
-/// they forward. It is empty if the client has no certificate.
+/// Header with the common name of a client's certificate, in hexadecimal. Only members may send it, with the
+/// requests that they forward. It is empty if the client has no certificate.
 const FORWARDED_CERTIFICATE: HeaderName = HeaderName::from_static("pd-client-certificate");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,13 +97,14 @@ impl Caller {
         Err(self.denied(format!("the role {needed} or a permission for these keys")))
     }
 
-    /// Whether the caller may only read. Such callers have lower limits, so that they leave room for all others.
+    /// Whether the caller may only read. Such callers have lower limits, so that they leave room for all
+    /// others.
     pub fn is_reader(&self) -> bool {
         !self.has(CallerRole::Operate) && self.grants.writable.is_empty()
     }
 
-    /// Whether the permissions of the caller have changed since it was admitted. This never waits, so it can miss a
-    /// change of users that this member has applied a moment ago.
+    /// Whether the permissions of the caller have changed since it was admitted. This never waits, so it can
+    /// miss a change of users that this member has applied a moment ago.
     pub fn is_outdated(&self) -> bool {
         !self.admission.holds()
     }
@@ -163,24 +164,24 @@ impl Credentials {
     }
 }
 
-/// Writes the client's certificate name into the headers of a forwarded request. This replaces any such header that the
-/// client has sent itself.
+/// Writes the client's certificate name into the headers of a forwarded request. This replaces any such
+/// header that the client has sent itself.
 pub fn forward_certificate(certificate: Option<&str>, headers: &mut HeaderMap) {
     let name = HeaderValue::from_str(&hex::encode(certificate.unwrap_or_default()));
     // Hexadecimal digits are always valid.
     headers.insert(FORWARDED_CERTIFICATE, name.unwrap_or(HeaderValue::from_static("")));
 }
 
-/// The certificate of the client whose request a member forwards. `None` if the request is the member's own. The inner
-/// value is `None` if the client has no certificate.
+/// The certificate of the client whose request a member forwards. `None` if the request is the member's own.
+/// The inner value is `None` if the client has no certificate.
 pub fn forwarded_certificate(headers: &HeaderMap) -> Option<Option<String>> {
     let name = headers.get(FORWARDED_CERTIFICATE)?;
     let name = hex::decode(name.as_bytes()).ok().and_then(|name| String::from_utf8(name).ok());
     Some(name.filter(|name| !name.is_empty()))
 }
 
-/// The name of a request's sender, for the audit log. While access is open, names of forwarded certificates cannot be
-/// checked.
+/// The name of a request's sender, for the audit log. While access is open, names of forwarded certificates
+/// cannot be checked.
 pub fn sender(caller: Option<&Caller>, certificate: Option<&str>, headers: &HeaderMap) -> String {
     let unchecked = || match forwarded_certificate(headers).unwrap_or_else(|| certificate.map(str::to_owned))
     {

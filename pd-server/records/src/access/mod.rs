@@ -1,9 +1,10 @@
 //! Access control: who sends a request, and whether it may do so.
 //!
-//! The client port calls [`AccessControl::admit`] with the [`Need`] from the request's policy. A caller gets its roles
-//! from the member's configuration ([`Rules`]) by its certificate or token, or as one of the replicated [`Users`].
-//! Requests for keys are checked again once the keys are known ([`Caller::check_keys`]), and a stream ends when its
-//! caller's permissions change ([`Caller::is_outdated`]).
+//! The client port calls [`AccessControl::admit`] with the [`Need`] from the request's policy. A caller gets
+//! its roles from the member's configuration ([`Rules`]) by its certificate or token, or as one of the
+//! replicated [`Users`]. Requests for keys are checked again once the keys are known
+//! ([`Caller::check_keys`]), and a stream ends when its caller's permissions change
+//! ([`Caller::is_outdated`]).
 
 mod admission;
 mod caller;
@@ -128,18 +129,20 @@ impl AccessControl {
     async fn follow_tokens(&self) {
         while let Some(rules) = self.0.rules.clone().filter(|rules| rules.tokens().is_some()) {
             sleep(TOKENS_PAUSE).await;
-            // Reads on another thread, because the disk can hang. If the read fails, the next round repeats it.
+            // Reads on another thread, because the disk can hang. If the read fails, the next round repeats
+            // it.
             let _ = spawn_blocking(move || rules.tokens().map(TokenFile::follow)).await;
         }
     }
 
-    /// Whether checks use the users of the last revision that this member has announced. They lag for a moment.
+    /// Whether checks use the users of the last revision that this member has announced. They lag for a
+    /// moment.
     pub fn has_read_users(&self) -> bool {
         *self.0.kv.config_changed().borrow() == *self.0.writes_seen.borrow()
     }
 
-    /// Waits until checks use the users of the newest revision that is readable now. The state machine counts a write of
-    /// the configuration after it has made it readable, but before it announces the revision.
+    /// Waits until checks use the users of the newest revision that is readable now. The state machine counts
+    /// a write of the configuration after it has made it readable, but before it announces the revision.
     async fn catch_up(&self) {
         let (kv, newest) = (&self.0.kv, self.0.kv.revision());
         // Neither wait can fail, because `self` keeps both senders alive.
@@ -181,7 +184,8 @@ impl AccessControl {
         Ok(caller)
     }
 
-    /// The caller of a request that needs nothing now, but will once users are enabled. Until then it may do everything.
+    /// The caller of a request that needs nothing now, but will once users are enabled. Until then it may do
+    /// everything.
     pub fn admit_while_open(&self) -> Caller {
         Caller {
             identity: Identity::Nobody,
@@ -191,7 +195,8 @@ impl AccessControl {
         }
     }
 
-    /// A token or a password takes precedence over the certificate, because most clients have a certificate anyway.
+    /// A token or a password takes precedence over the certificate, because most clients have a certificate
+    /// anyway.
     async fn identify(
         &self,
         certificate: Option<&str>,
@@ -271,8 +276,8 @@ impl AccessControl {
         self.0.users.load_full()
     }
 
-    /// Changes users as the leader. `edit` runs again if another change came first. Returns once the change is
-    /// applied on this member.
+    /// Changes users as the leader. `edit` runs again if another change came first. Returns once the change
+    /// is applied on this member.
     pub async fn change(
         &self,
         writer: &Writer,

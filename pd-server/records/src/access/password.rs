@@ -35,7 +35,8 @@ impl PasswordHash {
 pub struct Passwords {
     /// Signs what is remembered, so that the memory has no passwords.
     key: hmac::Key,
-    /// Correct passwords, each signed together with its hash. Otherwise, each request of a tool would take 20 ms.
+    /// Correct passwords, each signed together with its hash. Otherwise, each request of a tool would take 20
+    /// ms.
     remembered: Mutex<BTreeSet<Vec<u8>>>,
     hashing: Budget,
 }
@@ -104,7 +105,8 @@ pub fn new_key() -> String {
     hex::encode(random::<32>())
 }
 
-/// A token for a user. It is valid until the time is over or the password changes, at all members that know `key`.
+/// A token for a user. It is valid until the time is over or the password changes, at all members that know
+/// `key`.
 pub fn issue(key: &str, user: &str, password: &PasswordHash, now_s: u64) -> String {
     let until_s = now_s + TOKEN_S;
     format!("{}.{until_s}.{}", hex::encode(user), hex::encode(sign(key, user, until_s, password)))

@@ -20,15 +20,16 @@ pub enum Need {
     OpenKeys,
 }
 
-/// The role of a caller. Stores and members have roles of their own, so that the certificate of a client cannot pose as
-/// one of them.
+/// The role of a caller. Stores and members have roles of their own, so that the certificate of a client
+/// cannot pose as one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallerRole {
     /// See everything except users and the audit log.
     Read,
     /// Make the changes that databases and daily operation need.
     Operate,
-    /// Also make changes that can lose data or lock others out: those of stores, members, users and timestamps.
+    /// Also make changes that can lose data or lock others out: those of stores, members, users and
+    /// timestamps.
     Admin,
     Store,
     Member,

@@ -51,8 +51,9 @@ impl TokenFile {
         Ok(Self { path: path.to_owned(), tokens, versions })
     }
 
-    /// Reads the file again if it has changed, and two checks in a row have found the same version. At the first check,
-    /// a process may still be writing it. If the file is invalid, the former tokens stay valid. Blocks on the disk.
+    /// Reads the file again if it has changed, and two checks in a row have found the same version. At the
+    /// first check, a process may still be writing it. If the file is invalid, the former tokens stay valid.
+    /// Blocks on the disk.
     pub fn follow(&self) {
         let found = FileStamp::of(&self.path);
         let mut versions = self.versions.lock();

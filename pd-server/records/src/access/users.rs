@@ -1,4 +1,5 @@
-//! Users, roles and permissions with the rules of etcd's Auth service. This is a value: [`super::AccessControl`] stores it.
+//! Users, roles and permissions with the rules of etcd's Auth service. This is a value:
+//! [`super::AccessControl`] stores it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

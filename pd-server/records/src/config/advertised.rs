@@ -1,7 +1,8 @@
 //! Decides what a wildcard (`0.0.0.0`, `[::]` or an empty host) means in the URLs of a member.
 //!
-//! In a URL that the member listens on, it means all addresses of the machine. In a URL that others connect to, it means
-//! their own machine, as it does to a Go client. The member announces `127.0.0.1` in that case, which all clients understand.
+//! In a URL that the member listens on, it means all addresses of the machine. In a URL that others connect
+//! to, it means their own machine, as it does to a Go client. The member announces `127.0.0.1` in that case,
+//! which all clients understand.
 
 use std::net::Ipv4Addr;
 
@@ -48,8 +49,8 @@ pub(super) fn other_members<'a>(
     others.flat_map(|member| &member.peer_urls).chain(join).collect()
 }
 
-/// The URLs that need a socket. A wildcard serves its port on all addresses of both families, so a second socket on that
-/// port would fail.
+/// The URLs that need a socket. A wildcard serves its port on all addresses of both families, so a second
+/// socket on that port would fail.
 pub(super) fn to_bind(listening: &[ServerUrl]) -> Vec<ServerUrl> {
     let serving = |url: &ServerUrl| {
         let wildcard = listening.iter().find(|other| other.is_wildcard() && other.port() == url.port());

@@ -1,5 +1,5 @@
-//! The flat list of all settings, built from the structs that define them. It determines what a file may contain, what is
-//! replicated, and the order in which settings are shown.
+//! The flat list of all settings, built from the structs that define them. It determines what a file may
+//! contain, what is replicated, and the order in which settings are shown.
 
 use std::sync::LazyLock;
 

@@ -1,5 +1,6 @@
-//! The settings that the group shares, in the format that [`sections!`] describes. A setting that the planner uses is
-//! also a field of [`scheduler::Config`], which has its default, and [`ClusterConfig::planner_config`] fills that field.
+//! The settings that the group shares, in the format that [`sections!`] describes. A setting that the planner
+//! uses is also a field of [`scheduler::Config`], which has its default, and
+//! [`ClusterConfig::planner_config`] fills that field.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -17,7 +18,8 @@ use super::value::{ClusterVersion, Flag, ReadableDuration, StringList, hours, mi
 
 /// Maximum JSON size of the limits of single stores, enough for about 3,000 stores.
 const STORE_LIMIT_BYTES_MAX: usize = 128 << 10;
-/// Maximum JSON size of the schedulers, enough for a job of `balance-range-scheduler` with a range for each of 8,192 partitions.
+/// Maximum JSON size of the schedulers, enough for a job of `balance-range-scheduler` with a range for each
+/// of 8,192 partitions.
 const SCHEDULERS_BYTES_MAX: usize = 1 << 20;
 
 /// The source of the defaults of all settings that the planner uses.
@@ -232,8 +234,8 @@ impl ReplicationMode {
         centres(self) == centres(other)
     }
 
-    /// Checks the settings of DR Auto-Sync. The mode may be selected before the data centres are described, as in
-    /// PingCAP's manual. But once it is in force, clearing a setting must not switch it off unnoticed.
+    /// Checks the settings of DR Auto-Sync. The mode may be selected before the data centres are described,
+    /// as in PingCAP's manual. But once it is in force, clearing a setting must not switch it off unnoticed.
     fn validate(&self, before: &Self) -> Result<(), SettingError> {
         if let Some(name) = self.missing_setting().filter(|_| before.is_dr_auto_sync()) {
             let text = format!(
@@ -250,8 +252,8 @@ impl ReplicationMode {
 }
 
 impl ClusterConfig {
-    /// Checks rules between settings. Only settings that differ from `before` are checked, so that a change is not rejected
-    /// because of something else.
+    /// Checks rules between settings. Only settings that differ from `before` are checked, so that a change
+    /// is not rejected because of something else.
     pub(super) fn validate(&self, before: &Self) -> Result<(), SettingError> {
         let places = |config: &Self| {
             let Replication { location_labels, isolation_level, .. } = config.replication.clone();
@@ -278,8 +280,8 @@ impl ClusterConfig {
         Ok(())
     }
 
-    /// Time without a heartbeat after which a store counts as down. It is never shorter than the time after which a
-    /// store is disconnected. Otherwise each store could be down between two heartbeats.
+    /// Time without a heartbeat after which a store counts as down. It is never shorter than the time after
+    /// which a store is disconnected. Otherwise each store could be down between two heartbeats.
     pub fn max_store_down_time(&self) -> Duration {
         self.schedule.max_store_down_time.0.max(Duration::from_millis(scheduler::DISCONNECTED_MS))
     }
@@ -300,8 +302,9 @@ impl ClusterConfig {
         if ((1, 0)..(8, 4)).contains(&(major, minor)) { 144 } else { PLANNER.region_max_mib }
     }
 
-    /// The version that PD reports as its own. Lightning and TiCDC reject a PD that is much newer than they are, and they are
-    /// upgraded together with the stores. So this is the cluster version, once a store has registered.
+    /// The version that PD reports as its own. Lightning and TiCDC reject a PD that is much newer than they
+    /// are, and they are upgraded together with the stores. So this is the cluster version, once a store has
+    /// registered.
     pub fn version_for_clients(&self) -> String {
         if !self.reported_version.is_empty() {
             format!("v{}", self.reported_version)

@@ -8,14 +8,15 @@ use super::{catalog, document};
 /// The section that defines the settings.
 const SECTION: &str = "controller.";
 
-/// Finds the setting of the controller that a request for the whole configuration names, and returns its name within the
-/// section. As in tikv/pd, the section may be omitted, and nested settings are not found.
+/// Finds the setting of the controller that a request for the whole configuration names, and returns its name
+/// within the section. As in tikv/pd, the section may be omitted, and nested settings are not found.
 pub fn controller_setting(name: &str) -> Option<&'static str> {
     let setting = catalog::named(name).or_else(|| catalog::named(&format!("{SECTION}{name}")))?;
     setting.name.strip_prefix(SECTION).filter(|setting| !setting.contains('.'))
 }
 
-/// Changes settings in the record, all or none. A setting may have its full name, nested or with dots, or only its last part.
+/// Changes settings in the record, all or none. A setting may have its full name, nested or with dots, or
+/// only its last part.
 pub fn change_controller(
     record: &mut Map<String, Value>,
     changes: &Map<String, Value>,

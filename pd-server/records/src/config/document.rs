@@ -36,7 +36,8 @@ pub(super) fn take(document: &mut Map<String, Value>, name: &str) -> Option<Valu
     }
 }
 
-/// Copies values from `other` that `document` lacks. So settings that only another version of PD knows are kept.
+/// Copies values from `other` that `document` lacks. So settings that only another version of PD knows are
+/// kept.
 pub(super) fn complete(document: &mut Map<String, Value>, other: &Map<String, Value>) {
     for (name, value) in other {
         match (document.get_mut(name), value) {

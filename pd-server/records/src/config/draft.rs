@@ -63,8 +63,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Sets settings of a section from an object. Its keys are the last parts of the setting names. Nested objects are read,
-    /// too.
+    /// Sets settings of a section from an object. Its keys are the last parts of the setting names. Nested
+    /// objects are read, too.
     pub fn set_section(&mut self, section: &str, values: &Map<String, Value>) -> Result<(), SettingError> {
         for (name, value) in values {
             let name = format!("{section}.{name}");
@@ -72,8 +72,8 @@ impl Draft {
                 (Some(setting), limits) if setting.name == "schedule.store-limit" => {
                     self.set_limits(setting, limits)?;
                 }
-                // The client sends back what it read. Such values are unchanged, no matter whether they were stored or
-                // computed.
+                // The client sends back what it read. Such values are unchanged, no matter whether they were
+                // stored or computed.
                 (Some(setting), _)
                     if setting.changed_by.is_some() && self.kept(&setting.name) == Some(value) => {}
                 (Some(setting), keys)
@@ -97,7 +97,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Limits stores to `rate` replicas per minute until a time, in ms since 1970. The store `None` means all stores.
+    /// Limits stores to `rate` replicas per minute until a time, in ms since 1970. The store `None` means all
+    /// stores.
     pub fn limit_stores_until(
         &mut self,
         stores: &[Option<u64>],
@@ -156,8 +157,8 @@ impl Draft {
         self.edit(|config| config.schedule.schedulers_v2 = entries.to_vec())
     }
 
-    /// Removes a scheduler that does not exist here from the list. Returns false if it was not in the list. Default
-    /// schedulers stay.
+    /// Removes a scheduler that does not exist here from the list. Returns false if it was not in the list.
+    /// Default schedulers stay.
     pub fn forget_scheduler(&mut self, name: &str) -> Result<bool, SettingError> {
         let is_meant = |entry: &SchedulerEntry| input::same(&format!("{}-scheduler", entry.kind), name);
         if !super::unapplied::missing_schedulers(&self.schedule.schedulers_v2).any(is_meant) {
@@ -193,8 +194,9 @@ impl Draft {
         self.settings.validate(&self.before)
     }
 
-    /// Checks rules that depend on stores. A limit needs an existing store. The cluster version must not be so high
-    /// that no store could join. Without placement rules, stores of TiFlash would lose their replicas.
+    /// Checks rules that depend on stores. A limit needs an existing store. The cluster version must not be
+    /// so high that no store could join. Without placement rules, stores of TiFlash would lose their
+    /// replicas.
     pub fn judge_by_stores(
         &self,
         is_there: impl Fn(u64) -> bool,
@@ -232,8 +234,8 @@ impl Draft {
         self.settings.as_of(self.now_ms)
     }
 
-    /// Sets store limits in the form in which they are shown. Every store is shown with a limit, so unchanged ones are
-    /// skipped.
+    /// Sets store limits in the form in which they are shown. Every store is shown with a limit, so unchanged
+    /// ones are skipped.
     fn set_limits(&mut self, setting: &Setting, limits: &Value) -> Result<(), SettingError> {
         let mut limits: BTreeMap<u64, StoreLimit> =
             BTreeMap::deserialize(setting.accept(limits)?).unwrap_or_default();

@@ -5,7 +5,8 @@ use serde_json::Value;
 use super::kind::SettingKind;
 use super::setting::Setting;
 
-/// Why a value is rejected. Nothing has changed. Where tikv/pd has an error message that tools know, it is the same.
+/// Why a value is rejected. Nothing has changed. Where tikv/pd has an error message that tools know, it is
+/// the same.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     #[error("{0}")]

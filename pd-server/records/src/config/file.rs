@@ -1,5 +1,5 @@
-//! Reads the configuration file: TOML. Mistakes with which tikv/pd starts are only reported, because a file may
-//! have had them for years when this program replaces tikv/pd.
+//! Reads the configuration file: TOML. Mistakes with which tikv/pd starts are only reported, because a file
+//! may have had them for years when this program replaces tikv/pd.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -97,8 +97,8 @@ impl File {
     }
 }
 
-/// Whether tikv/pd may start with a value that the setting rejects. It checks the types of the keys that it knows, but few ranges
-/// and no signs, and it hardly checks its two maps.
+/// Whether tikv/pd may start with a value that the setting rejects. It checks the types of the keys that it
+/// knows, but few ranges and no signs, and it hardly checks its two maps.
 fn is_tolerated(setting: &Setting, value: &Toml) -> bool {
     match (setting.kind, value) {
         _ if setting.path == super::encryption::METHOD => false,

@@ -8,13 +8,14 @@ use input::Generate;
 
 use super::Stated;
 
-/// A placement driver for TiKV: allocates timestamps and IDs, tracks where every Region is, and schedules replicas.
+/// A placement driver for TiKV: allocates timestamps and IDs, tracks where every Region is, and schedules
+/// replicas.
 ///
-/// Without flags, it starts a single-member group on 127.0.0.1:2379 and keeps its data in ./default.<name>. Flags
-/// override the configuration file.
+/// Without flags, it starts a single-member group on 127.0.0.1:2379 and keeps its data in ./default.<name>.
+/// Flags override the configuration file.
 ///
-/// Exit codes: 0 after a stop signal or after the member is removed from the group; 78 if it can never start with this
-/// data directory; 2 for an unknown flag or a missing value; 1 for any other failure.
+/// Exit codes: 0 after a stop signal or after the member is removed from the group; 78 if it can never start
+/// with this data directory; 2 for an unknown flag or a missing value; 1 for any other failure.
 #[derive(Clone, Debug, Default, Parser)]
 #[command(name = "pd-server", disable_version_flag = true)]
 pub struct Flags {
@@ -70,13 +71,13 @@ pub struct Flags {
     #[arg(long, value_name = "URLS")]
     pub advertise_peer_urls: Option<String>,
 
-    /// The initial members, as comma-separated name=peer-URL pairs. After the first start, the URLs are only used to look
-    /// for the leader [default: only this member]
+    /// The initial members, as comma-separated name=peer-URL pairs. After the first start, the URLs are only
+    /// used to look for the leader [default: only this member]
     #[arg(long, value_name = "MEMBERS")]
     pub initial_cluster: Option<String>,
 
-    /// Join a running group at the first start, given comma-separated client or peer URLs of its members. Together with
-    /// --initial-cluster, join the group if it is running, and otherwise create it
+    /// Join a running group at the first start, given comma-separated client or peer URLs of its members.
+    /// Together with --initial-cluster, join the group if it is running, and otherwise create it
     #[arg(long, value_name = "URLS")]
     pub join: Option<String>,
 
@@ -84,13 +85,13 @@ pub struct Flags {
     #[arg(long, value_name = "DIR")]
     pub take_over: Option<PathBuf>,
 
-    /// At the first start, take over the cluster of the tikv/pd running at this client URL, and stop that tikv/pd. Run
-    /// `pd-ctl adopt --check` first to see what is migrated
+    /// At the first start, take over the cluster of the tikv/pd running at this client URL, and stop that
+    /// tikv/pd. Run `pd-ctl adopt --check` first to see what is migrated
     #[arg(long, value_name = "URL")]
     pub adopt: Option<String>,
 
-    /// Only watch the cluster of the tikv/pd running at this client URL, and show how pd-rs would see it. A shadow changes
-    /// nothing there, serves no stores or timestamps, and keeps no data
+    /// Only watch the cluster of the tikv/pd running at this client URL, and show how pd-rs would see it. A
+    /// shadow changes nothing there, serves no stores or timestamps, and keeps no data
     #[arg(long, value_name = "URL")]
     pub shadow: Option<String>,
 
@@ -126,8 +127,8 @@ pub struct Flags {
     #[arg(long, value_name = "ON|OFF")]
     pub dashboard: Option<String>,
 
-    /// Start even if the wall clock looks wrong, because a file in the data directory is dated in the future or the system
-    /// reports that its clock is not synchronised
+    /// Start even if the wall clock looks wrong, because a file in the data directory is dated in the future
+    /// or the system reports that its clock is not synchronised
     #[arg(long)]
     pub accept_clock: bool,
 }
@@ -166,8 +167,8 @@ impl Flags {
     }
 }
 
-/// Go programs accept long flags with one dash, and chat programs replace two dashes with one long dash. Many guides
-/// contain such lines, so both are accepted.
+/// Go programs accept long flags with one dash, and chat programs replace two dashes with one long dash. Many
+/// guides contain such lines, so both are accepted.
 fn with_two_dashes(argument: OsString) -> OsString {
     let rest = argument.to_str().and_then(|text| text.strip_prefix(['-', '–', '—']));
     let name = rest.map(|rest| rest.split('=').next().unwrap_or(rest));
@@ -178,8 +179,8 @@ fn with_two_dashes(argument: OsString) -> OsString {
     }
 }
 
-/// Leaves out flags with an empty value. In scripts they come from a variable that is not set, and the tools of Go use the
-/// default then.
+/// Leaves out flags with an empty value. In scripts they come from a variable that is not set, and the tools
+/// of Go use the default then.
 fn without_empty(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let command = Flags::command();
     let takes_value = |flag: &OsString| {

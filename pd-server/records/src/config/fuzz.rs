@@ -29,7 +29,8 @@ fn config_change(data: &[u8]) {
     let _ = draft.into_settings().planner_config();
 }
 
-/// Durations, sizes and booleans. A value that was read must stay the same after it is written and read again.
+/// Durations, sizes and booleans. A value that was read must stay the same after it is written and read
+/// again.
 fn config_value(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     if let Ok(duration) = parse_duration(&text) {

@@ -32,8 +32,8 @@ impl Host {
         if !url.is_wildcard() {
             return url.clone();
         }
-        // A wildcard serves both families. Pods of IPv6-only clusters can have a link-local IPv4 address for outgoing
-        // connections, which other pods do not reach.
+        // A wildcard serves both families. Pods of IPv6-only clusters can have a link-local IPv4 address for
+        // outgoing connections, which other pods do not reach.
         let routable = self.v4.filter(|ip| !matches!(ip, IpAddr::V4(ip) if ip.is_link_local()));
         url.at(routable.or(self.v6).or(self.v4).unwrap_or(Ipv4Addr::LOCALHOST.into()))
     }
@@ -47,16 +47,16 @@ fn name() -> String {
     }
 }
 
-/// The address that this machine would use to reach `other`. With several addresses, this is the one with the route to
-/// the outside. Connecting a datagram socket only looks up the route and sends nothing.
+/// The address that this machine would use to reach `other`. With several addresses, this is the one with the
+/// route to the outside. Connecting a datagram socket only looks up the route and sends nothing.
 fn towards(own: impl Into<SocketAddr>, other: impl Into<SocketAddr>) -> Option<IpAddr> {
     let socket = UdpSocket::bind(own.into()).ok()?;
     socket.connect(other.into()).ok()?;
     socket.local_addr().ok().map(|address| address.ip())
 }
 
-/// The first address that other machines can reach. It is needed in a closed network, which has no route to the
-/// outside.
+/// The first address that other machines can reach. It is needed in a closed network, which has no route to
+/// the outside.
 fn of_interface(is_wanted: fn(&IpAddr) -> bool) -> Option<IpAddr> {
     let reaches = |flags: InterfaceFlags| {
         // An interface without a carrier reaches nobody, for example a container bridge without containers.

@@ -36,8 +36,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<InitialMember>, String> {
     Ok(members)
 }
 
-/// Checks that this member is in the list, with the peer URLs that it advertises. `is_given` says whether these come
-/// from `advertise-peer-urls`.
+/// Checks that this member is in the list, with the peer URLs that it advertises. `is_given` says whether
+/// these come from `advertise-peer-urls`.
 pub(super) fn check_own_place(
     members: &[InitialMember],
     name: &str,

@@ -1,5 +1,5 @@
-//! Types of values, and the one form in which a value of each type is stored and shown. It is tikv/pd's JSON, where
-//! many booleans, and all durations and sizes, are text.
+//! Types of values, and the one form in which a value of each type is stored and shown. It is tikv/pd's JSON,
+//! where many booleans, and all durations and sizes, are text.
 
 use std::collections::BTreeMap;
 
@@ -91,8 +91,8 @@ impl SettingKind {
         self.names()[1]
     }
 
-    /// Converts a JSON value to its stored form. Booleans can also be text or numbers. An error without a text means
-    /// that the value has a wrong type.
+    /// Converts a JSON value to its stored form. Booleans can also be text or numbers. An error without a
+    /// text means that the value has a wrong type.
     pub(super) fn accept(self, value: &Value) -> Result<Value, Option<String>> {
         let flag = || boolean(value).ok_or_else(|| Some(format!("{value} is neither true nor false")));
         match (self, value) {
@@ -187,8 +187,8 @@ fn texts(list: &[Value]) -> Option<Vec<&str>> {
 }
 
 fn joined<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
-    // A comma inside an element also separates. Otherwise the list would be read back with other elements than it was
-    // written with.
+    // A comma inside an element also separates. Otherwise the list would be read back with other elements
+    // than it was written with.
     let parts = parts.into_iter().flat_map(|part| part.split(','));
     let parts: Vec<_> = parts.map(str::trim).filter(|part| !part.is_empty()).collect();
     parts.join(",")

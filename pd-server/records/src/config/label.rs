@@ -1,5 +1,5 @@
-//! Checks keys and values of labels, for stores and for the configuration. The rules are tikv/pd's, with a limit for
-//! the length.
+//! Checks keys and values of labels, for stores and for the configuration. The rules are tikv/pd's, with a
+//! limit for the length.
 
 /// Longest key or value, in bytes. Most labels come from Kubernetes, where the longest has about 300.
 const BYTES_MAX: usize = 512;

@@ -65,7 +65,8 @@ pub enum LogFormat {
 }
 
 impl LogLevel {
-    /// Reads a level. tikv/pd's `fatal` becomes `error`, because this process does not continue after a fatal error.
+    /// Reads a level. tikv/pd's `fatal` becomes `error`, because this process does not continue after a fatal
+    /// error.
     pub fn parse(text: &str) -> Option<Self> {
         const LEVELS: [(&str, LogLevel); 6] = [
             ("debug", LogLevel::Debug),
@@ -110,7 +111,8 @@ impl LogConfig {
         Ok(Self { level, format, file: Some(path).filter(|path| *path != Path::new("")), rotation })
     }
 
-    /// Checks the path of the log file. A new data directory must be empty, so the log cannot be created in it first.
+    /// Checks the path of the log file. A new data directory must be empty, so the log cannot be created in
+    /// it first.
     pub(super) fn check_place(&self, data_dir: &Path) -> Result<(), String> {
         let Some(log) = self.file.as_deref() else { return Ok(()) };
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());

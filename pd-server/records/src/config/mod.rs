@@ -1,10 +1,10 @@
-//! The configuration of this member and of the group. For the member's own settings, flags override the TOML file, which
-//! overrides the defaults. The group's settings are replicated ([`ReplicatedConfig`]) and can be changed at runtime, so
-//! the file only supplies their initial values.
+//! The configuration of this member and of the group. For the member's own settings, flags override the TOML
+//! file, which overrides the defaults. The group's settings are replicated ([`ReplicatedConfig`]) and can be
+//! changed at runtime, so the file only supplies their initial values.
 //!
-//! Keys and flags have the same names as in tikv/pd, and a key from any release of tikv/pd is accepted. If it has no
-//! effect here, the log says so once at startup. Every setting is a field of [`MemberConfig`]
-//! or [`ClusterConfig`].
+//! Keys and flags have the same names as in tikv/pd, and a key from any release of tikv/pd is accepted. If it
+//! has no effect here, the log says so once at startup. Every setting is a field of [`MemberConfig`] or
+//! [`ClusterConfig`].
 
 mod advertised;
 mod backup;
@@ -78,7 +78,8 @@ use self::unapplied::SCHEDULERS;
 use crate::access::Rules;
 use crate::address;
 
-/// Maximum number of members of a group. More members make every write slower and do not make the group safer.
+/// Maximum number of members of a group. More members make every write slower and do not make the group
+/// safer.
 pub const MEMBERS_MAX: usize = 9;
 
 /// Maximum number of bytes of a value in the log. `GET /pd/api/v1/config` shows the complete value.
@@ -104,14 +105,15 @@ pub struct Config {
     pub advertise_peer_urls: Vec<ServerUrl>,
     /// The first members of the group, including this one.
     pub initial_cluster: Vec<InitialMember>,
-    /// Client or peer URLs of a group. At its first start, the member joins this group if it runs. Empty if the member
-    /// can only start a new group.
+    /// Client or peer URLs of a group. At its first start, the member joins this group if it runs. Empty if
+    /// the member can only start a new group.
     pub join: Vec<ServerUrl>,
     /// Data directory of the tikv/pd cluster that is taken over at the first start.
     pub take_over: Option<PathBuf>,
     /// Client URL of a running tikv/pd whose cluster is taken over at the first start.
     pub adopt: Option<ServerUrl>,
-    /// Client URL of the tikv/pd that this server only watches. `data_dir` is then temporary, and `peer_urls` is empty.
+    /// Client URL of the tikv/pd that this server only watches. `data_dir` is then temporary, and `peer_urls`
+    /// is empty.
     pub shadow: Option<ServerUrl>,
     pub log: LogConfig,
     pub backup: Option<BackupConfig>,
@@ -149,7 +151,8 @@ pub struct DashboardConfig {
     pub public_path_prefix: String,
 }
 
-/// Why flags or a configuration file are rejected. The text names the flag, key or file, and what would be valid.
+/// Why flags or a configuration file are rejected. The text names the flag, key or file, and what would be
+/// valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(String);
@@ -183,21 +186,21 @@ impl Config {
         let tls = security::tls(&own.security)?;
         let rules = security::rules(&own.security.roles, &tls)?;
         let redaction = security::redaction(&own.security.redact_info_log)?;
-        let folder = flags.data_dir.clone().or_else(|| own.data_dir.as_ref().map(PathBuf::from));
-        let folder = folder.filter(|folder| *folder != Path::new(""));
-        let shadow = shadow::source(flags, &own, folder.is_some())?;
-        let folder = folder.or_else(|| shadow.as_ref().map(|_| shadow::temporary_directory()));
+        let directory = flags.data_dir.clone().or_else(|| own.data_dir.as_ref().map(PathBuf::from));
+        let directory = directory.filter(|directory| *directory != Path::new(""));
+        let shadow = shadow::source(flags, &own, directory.is_some())?;
+        let directory = directory.or_else(|| shadow.as_ref().map(|_| shadow::temporary_directory()));
         let given_name = own.name.clone().or_else(|| shadow.as_ref().map(|_| shadow::NAME.to_owned()));
         // The host name can change, but the member in the directory keeps its name.
-        let kept_name = folder.as_deref().filter(|_| given_name.is_none()).and_then(data_dir::name_in);
+        let kept_name = directory.as_deref().filter(|_| given_name.is_none()).and_then(data_dir::name_in);
         let is_kept_name = kept_name.is_some();
         let name = given_name.or(kept_name).unwrap_or_else(|| format!("pd-{}", host.name));
         check_name(&name).map_err(|reason| wrong("name", reason))?;
-        let is_new = || folder.as_deref().and_then(data_dir::name_in).as_deref() != Some(name.as_str());
+        let is_new = || directory.as_deref().and_then(data_dir::name_in).as_deref() != Some(name.as_str());
         if let Some(found) = input::invisible(&name).filter(|_| is_new()) {
             return Err(wrong("name", format!("{name:?} has {found}; type it again")));
         }
-        let data_dir = folder.unwrap_or_else(|| format!("default.{name}").into());
+        let data_dir = directory.unwrap_or_else(|| format!("default.{name}").into());
         check_new_path(&data_dir).map_err(|reason| wrong("data-dir", reason))?;
 
         let urls = |key: &str, given: &Option<String>, default: &str| {
@@ -221,7 +224,8 @@ impl Config {
             advertised::check_reachable(&urls, &other_members).map_err(|reason| wrong(key, reason))?;
             Ok::<_, ConfigError>(advertised::all_dialled(&urls))
         };
-        // Each list comes with the setting that it follows from, so that errors name a setting that the user has given.
+        // Each list comes with the setting that it follows from, so that errors name a setting that the user
+        // has given.
         let (client_key, advertise_client_urls) = match &own.advertise_client_urls {
             Some(text) => ("advertise-client-urls", advertise("advertise-client-urls", text)?),
             None => ("client-urls", advertised::by_default(&client_urls, host)),
@@ -259,8 +263,8 @@ impl Config {
             Some(listed) => {
                 let is_listed = listed.iter().any(|member| member.name == name);
                 if is_listed && listed.len() == 1 && !join.is_empty() {
-                    // While the existing group cannot be reached, no other member would prevent this one from starting
-                    // a second group.
+                    // While the existing group cannot be reached, no other member would prevent this one from
+                    // starting a second group.
                     let reason = "initial-cluster lists only this member; list the other members, or remove join to start a single-member group";
                     return Err(wrong("join", reason));
                 }
@@ -350,8 +354,8 @@ impl Config {
         own.log.level = log.level.name().to_owned();
         own.log.file.filename = log.file.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
         own.metric.job.get_or_insert_with(|| name.clone());
-        // This may become the first configuration of the group, so it must be valid. Later, the group has its own. A rule
-        // that an older version did not have must not keep a member from starting then.
+        // This may become the first configuration of the group, so it must be valid. Later, the group has its
+        // own. A rule that an older version did not have must not keep a member from starting then.
         if data_dir::DataDir::is_new(&data_dir) {
             let first = Settings::first(&stated);
             // The conflict may be with a default that has replaced an ignored value.
@@ -413,8 +417,8 @@ fn dashboard_config(
     Ok(DashboardConfig { enabled, public_path_prefix: prefix.to_owned() })
 }
 
-/// Rejects a new path with an invisible character. Such characters come from pasted text, and would create another
-/// directory than intended.
+/// Rejects a new path with an invisible character. Such characters come from pasted text, and would create
+/// another directory than intended.
 fn check_new_path(path: &Path) -> Result<(), String> {
     match input::invisible(&path.to_string_lossy()) {
         Some(found) if !path.exists() => Err(format!("{} has {found}; type it again", path.display())),
@@ -437,8 +441,8 @@ fn join_urls<'a>(urls: impl IntoIterator<Item = &'a ServerUrl>) -> String {
     urls.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn absolute(folder: &Path) -> String {
-    std::path::absolute(folder).as_deref().unwrap_or(folder).display().to_string()
+fn absolute(directory: &Path) -> String {
+    std::path::absolute(directory).as_deref().unwrap_or(directory).display().to_string()
 }
 
 /// The value of a replicated setting for logs. Settings of schedulers have key ranges of users.

@@ -82,8 +82,8 @@ pub fn upgrade_schedule(schedule: &mut Map<String, Value>) {
     }
 }
 
-/// Applies old names to the values of a file. If both names are given, the new one applies. Switches that contradict
-/// each other are an error.
+/// Applies old names to the values of a file. If both names are given, the new one applies. Switches that
+/// contradict each other are an error.
 pub(super) fn follow(values: &mut BTreeMap<&'static str, Value>) -> Result<(), ConfigError> {
     for (old, new) in RENAMED {
         if let Some(value) = values.get(old).cloned() {

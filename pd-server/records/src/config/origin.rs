@@ -1,4 +1,5 @@
-//! Shows where each value comes from, which helps when a setting does not have the value that someone expects.
+//! Shows where each value comes from, which helps when a setting does not have the value that someone
+//! expects.
 
 use api::{ConfigItem, ConfigOrigin};
 use serde_json::Value;
@@ -67,7 +68,7 @@ fn own_setting(setting: &'static Setting, config: &Config, level: LogLevel, star
     // The value in the form in which it is shown.
     let in_file = config.stated.get(name).map(|stated| match (is_flagged, stated.as_str()) {
         (false, _) => started.clone(),
-        (true, Some(folder)) if name == "data-dir" => absolute(folder.as_ref()).into(),
+        (true, Some(directory)) if name == "data-dir" => absolute(directory.as_ref()).into(),
         (true, _) => stated.clone(),
     });
     let value = if setting.is_changed_online() { Value::from(level.name()) } else { started.clone() };

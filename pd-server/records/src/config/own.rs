@@ -1,5 +1,5 @@
-//! The types and validation of settings that are lists, objects or versions. Each value is parsed and serialized again,
-//! so that its stored form is canonical and bounded in size.
+//! The types and validation of settings that are lists, objects or versions. Each value is parsed and
+//! serialized again, so that its stored form is canonical and bounded in size.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use serde_json::Value;
 use super::kind::to_kept;
 use super::{StoreLimit, label, schedulers, version};
 
-/// Maximum number of store limits in the configuration. This is more than the number of stores in a cluster, including
-/// removed ones.
+/// Maximum number of store limits in the configuration. This is more than the number of stores in a cluster,
+/// including removed ones.
 const STORE_LIMITS_MAX: usize = 10_000;
 /// Maximum number of schedulers in the list, far more than there are kinds.
 const SCHEDULERS_MAX: usize = 256;
 /// Maximum number of labels with the same meaning.
 const LABELS_PER_MEANING_MAX: usize = 64;
-/// Lowest store limit, in peers per minute, and the precision of store limits. 0 would mean "no limit", but a person
-/// who writes 0 wants to stop all moves.
+/// Lowest store limit, in peers per minute, and the precision of store limits. 0 would mean "no limit", but a
+/// person who writes 0 wants to stop all moves.
 pub(super) const RATE_MIN: f64 = 0.001;
 
 /// An entry in the list of schedulers.

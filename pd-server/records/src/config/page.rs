@@ -1,5 +1,5 @@
-//! Generates `docs/configuration.md` from the definitions of the settings. `make generate` writes the file, and the test
-//! fails if it is out of date.
+//! Generates `docs/configuration.md` from the definitions of the settings. `make generate` writes the file,
+//! and the test fails if it is out of date.
 
 use std::path::Path;
 

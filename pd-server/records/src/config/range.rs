@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::value::{ServerUrl, parse_duration};
 
-/// Allowed values in the notation of the setting definitions: `0..1`, `1ms..`, or words such as `auto|none|URL`. A final
-/// `URL` allows every `http` URL. An empty text allows all values of the type.
+/// Allowed values in the notation of the setting definitions: `0..1`, `1ms..`, or words such as
+/// `auto|none|URL`. A final `URL` allows every `http` URL. An empty text allows all values of the type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Range(pub &'static str);
 

@@ -1,4 +1,5 @@
-//! Records for the replicated configuration: the author and time of each setting's last change, and temporary values.
+//! Records for the replicated configuration: the author and time of each setting's last change, and temporary
+//! values.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +9,8 @@ use serde_json::Value;
 /// Longest stored name of a caller, in bytes. This is enough for a program and its address.
 const CALLER_BYTES_MAX: usize = 128;
 
-/// The record, which is JSON under its own key. Each map has at most one entry per setting and two per store, which limits
-/// its size.
+/// The record, which is JSON under its own key. Each map has at most one entry per setting and two per store,
+/// which limits its size.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct ConfigRecord {

@@ -1,9 +1,9 @@
-//! The replicated configuration at runtime. Each member follows its own copy of the state, and the leader makes
-//! changes.
+//! The replicated configuration at runtime. Each member follows its own copy of the state, and the leader
+//! makes changes.
 //!
-//! The configuration is JSON under tikv/pd's key and in tikv/pd's form, so that tools can read it. A second key of our
-//! own records who changed what and when. Both are written in one transaction, which fails if either has changed since
-//! it was read.
+//! The configuration is JSON under tikv/pd's key and in tikv/pd's form, so that tools can read it. A second
+//! key of our own records who changed what and when. Both are written in one transaction, which fails if
+//! either has changed since it was read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,14 +26,15 @@ use super::settings::{Settings, Stated};
 use super::{ClusterConfig, logged_setting};
 use crate::tso::WallClock;
 
-/// Attempts to write when another change comes first. This is rare, because only the leader writes, and changes of one
-/// member wait for each other. It can happen when a store raises the cluster version, or when the leader changes.
+/// Attempts to write when another change comes first. This is rare, because only the leader writes, and
+/// changes of one member wait for each other. It can happen when a store raises the cluster version, or when
+/// the leader changes.
 const ATTEMPTS_MAX: usize = 16;
 /// Pause after a failed read of the state.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Returns what else must be checked and written when the configuration changes from the first to the second one. Blocks on the
-/// disk.
+/// Returns what else must be checked and written when the configuration changes from the first to the second
+/// one. Blocks on the disk.
 type FollowChange = fn(&Kv, &Keys, &ClusterConfig, &ClusterConfig) -> Result<Txn, ConfigChangeError>;
 
 /// Gives access to the replicated configuration. Cheap to clone.
@@ -60,7 +61,8 @@ struct ReplicatedConfigState {
     changing: tokio::sync::Mutex<()>,
 }
 
-/// Why a change was not made. Nothing has changed, unless the error of the write says that its result is unknown.
+/// Why a change was not made. Nothing has changed, unless the error of the write says that its result is
+/// unknown.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ConfigChangeError {
     /// The change is invalid.
@@ -128,9 +130,9 @@ impl ReplicatedConfig {
         self.shared.current.load_full()
     }
 
-    /// Returns once [`ReplicatedConfig::now`] includes everything that this member had applied at the time of the call.
-    /// After [`ReplicatedConfig::change`] and [`ReplicatedConfig::seed`] this is not necessary. Returns false if the state
-    /// cannot be read.
+    /// Returns once [`ReplicatedConfig::now`] includes everything that this member had applied at the time of
+    /// the call. After [`ReplicatedConfig::change`] and [`ReplicatedConfig::seed`] this is not necessary.
+    /// Returns false if the state cannot be read.
     pub async fn refreshed(&self) -> bool {
         let read = self.reload().await;
         if let Err(error) = &read {
@@ -192,8 +194,8 @@ impl ReplicatedConfig {
             let (old, new) = (&before.schedule.schedulers_v2, &settings.schedule.schedulers_v2);
             let mut records = records::record_writes(&keys, old, new);
             if !settings.replication_mode.has_same_centres(&before.replication_mode) {
-                // Deletes the DR Auto-Sync state, because it says nothing about the new data centres. The leader starts
-                // a new one.
+                // Deletes the DR Auto-Sync state, because it says nothing about the new data centres. The
+                // leader starts a new one.
                 records.push(Op::delete(keys.dr_auto_sync()));
             }
             let rule = self.default_rule(&keys, before, settings.clone()).await?;
@@ -231,8 +233,8 @@ impl ReplicatedConfig {
         Ok(settings)
     }
 
-    /// Writes the settings that the group's configuration lacks, from this member's file and the defaults. These are all
-    /// settings at the first start, and later the settings of a new version.
+    /// Writes the settings that the group's configuration lacks, from this member's file and the defaults.
+    /// These are all settings at the first start, and later the settings of a new version.
     pub async fn seed(&self, writer: &Writer) -> Result<(), ConfigChangeError> {
         let shared = &*self.shared;
         let _one = shared.changing.lock().await;
@@ -260,7 +262,8 @@ impl ReplicatedConfig {
         Err(ConfigChangeError::Contended)
     }
 
-    /// Takes over the settings of schedulers that the first release, or another program, has changed only in tikv/pd's records.
+    /// Takes over the settings of schedulers that the first release, or another program, has changed only in
+    /// tikv/pd's records.
     pub async fn take_over_scheduler_records(&self, writer: &Writer) -> Result<(), ConfigChangeError> {
         let read = |kv: &Kv| kv.cluster_id().map_or(Ok(Vec::new()), |id| records::read(kv, &Keys::new(id)));
         let recorded = self.shared.kv.off_thread(read).await?;
@@ -282,7 +285,8 @@ impl ReplicatedConfig {
         }
     }
 
-    /// Settings whose value in this member's file differs from the group's value: name, file's value, group's value.
+    /// Settings whose value in this member's file differs from the group's value: name, file's value, group's
+    /// value.
     pub fn differences(&self) -> Vec<(&'static str, Value, Value)> {
         let now = self.now();
         let differs = |(name, value): (&&'static str, &Value)| {
@@ -308,7 +312,8 @@ impl ReplicatedConfig {
         Ok(Checked { before, settings: draft.into_settings(), touched })
     }
 
-    /// Returns the conditions and writes that make the default placement rule follow a change of the configuration.
+    /// Returns the conditions and writes that make the default placement rule follow a change of the
+    /// configuration.
     async fn default_rule(
         &self,
         keys: &Keys,
@@ -319,8 +324,8 @@ impl ReplicatedConfig {
         self.shared.kv.off_thread(move |kv| Ok(follow_change(kv, &keys, &before, &after))).await?
     }
 
-    /// Writes the configuration together with the conditions and operations of `txn`. Returns false if another change
-    /// came first.
+    /// Writes the configuration together with the conditions and operations of `txn`. Returns false if
+    /// another change came first.
     async fn write(
         &self,
         writer: &Writer,
@@ -372,7 +377,8 @@ impl ReplicatedConfig {
         let before = shared.current.load_full();
         let now_ms = self.now_ms();
         let settings = if found.revision() == before.revision {
-            // Temporary values come from the stored record, because a clock that was ahead has dropped them too early.
+            // Temporary values come from the stored record, because a clock that was ahead has dropped them
+            // too early.
             let mut settings = Settings::clone(&before);
             settings.record = found.record()?;
             settings.as_of(now_ms)
@@ -389,9 +395,9 @@ impl ReplicatedConfig {
         Ok(())
     }
 
-    /// Logs each setting whose value in this member's file differs from the group's. The file counts only for settings that
-    /// the group lacks, which people may not expect. Call it once, after this member has caught up, because its values
-    /// may be old before that.
+    /// Logs each setting whose value in this member's file differs from the group's. The file counts only for
+    /// settings that the group lacks, which people may not expect. Call it once, after this member has caught
+    /// up, because its values may be old before that.
     pub fn log_differences(&self) {
         for (setting, file, cluster) in self.differences() {
             let [file, cluster] = [file, cluster].map(|value| logged_setting(setting, &value));

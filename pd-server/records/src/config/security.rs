@@ -105,8 +105,9 @@ pub(super) fn check_own<'a>(
     }
 }
 
-/// Rejects a certificate that lists the host of none of the advertised client URLs, because no client could connect.
-/// Otherwise it returns a warning for each URL whose host is missing, because that URL may be unused.
+/// Rejects a certificate that lists the host of none of the advertised client URLs, because no client could
+/// connect. Otherwise it returns a warning for each URL whose host is missing, because that URL may be
+/// unused.
 pub(super) fn check_hosts(
     tls: &Tls,
     client_urls: &[ServerUrl],

@@ -28,8 +28,9 @@ pub struct Setting {
     pub possible: &'static str,
     /// How to change the setting, if the routes for all settings cannot.
     pub changed_by: Option<&'static str>,
-    /// Longest replicated value, in bytes of JSON. All replicated settings are one record, which is written as a whole
-    /// with each change. This limit ensures that one setting cannot make the record too large to change another one.
+    /// Longest replicated value, in bytes of JSON. All replicated settings are one record, which is written
+    /// as a whole with each change. This limit ensures that one setting cannot make the record too large to
+    /// change another one.
     pub bytes_max: usize,
     /// Checks a value of the right type, and converts it to its stored form.
     pub form: fn(&Value) -> Result<Value, String>,

@@ -18,13 +18,14 @@ pub type Stated = BTreeMap<&'static str, Value>;
 /// The configuration that the group shares. Dereferences to [`ClusterConfig`] with the current values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// The revision that wrote it. 0 before the group has a configuration, while the file and the defaults apply.
+    /// The revision that wrote it. 0 before the group has a configuration, while the file and the defaults
+    /// apply.
     pub revision: Revision,
-    /// All settings, nested, in tikv/pd's form and order, without temporary values. Also contains settings that other
-    /// versions wrote.
+    /// All settings, nested, in tikv/pd's form and order, without temporary values. Also contains settings
+    /// that other versions wrote.
     pub(super) kept: Map<String, Value>,
-    /// The document to write. It is the same as `kept`, except for values that this version cannot use. `kept` has
-    /// replacements for them, but here they stay until the setting is set.
+    /// The document to write. It is the same as `kept`, except for values that this version cannot use.
+    /// `kept` has replacements for them, but here they stay until the setting is set.
     pub(super) document: Map<String, Value>,
     /// The changes of settings, and the current temporary values.
     pub(super) record: ConfigRecord,
@@ -45,8 +46,8 @@ impl Settings {
         Self::read(&Map::new(), ConfigRecord::default(), Revision(0), stated, 0)
     }
 
-    /// Adds missing settings to the stored configuration. Replaces values that this version cannot use, and logs a warning
-    /// for each.
+    /// Adds missing settings to the stored configuration. Replaces values that this version cannot use, and
+    /// logs a warning for each.
     pub(super) fn read(
         found: &Map<String, Value>,
         record: ConfigRecord,
@@ -142,8 +143,8 @@ fn usable(setting: &Setting, value: &Value) -> Option<Value> {
     setting.accept(value).ok().or_else(|| (*value == setting.default).then(|| value.clone()))
 }
 
-/// The entries of an object or a list that this version can use, such as the limits of some stores, or some schedulers. `None`
-/// if there are none.
+/// The entries of an object or a list that this version can use, such as the limits of some stores, or some
+/// schedulers. `None` if there are none.
 fn usable_entries(setting: &Setting, value: &Value) -> Option<Value> {
     if let Value::Array(entries) = value {
         let is_usable = |entry: &&Value| setting.accept(&Value::Array(vec![(*entry).clone()])).is_ok();

@@ -1,5 +1,5 @@
-//! The configuration of a shadow (`--shadow`). It has the ID of a live cluster, so it must never become a member of a
-//! group, or leave a directory from which one could start.
+//! The configuration of a shadow (`--shadow`). It has the ID of a live cluster, so it must never become a
+//! member of a group, or leave a directory from which one could start.
 
 use std::path::PathBuf;
 

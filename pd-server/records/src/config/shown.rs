@@ -11,7 +11,8 @@ use super::member_config::MemberConfig;
 use super::settings::Settings;
 use super::{ClusterConfig, Config, Flags, LogLevel, catalog, document};
 
-/// Settings that are omitted unless they are set. tikv/pd does the same with the first, and does not have the others.
+/// Settings that are omitted unless they are set. tikv/pd does the same with the first, and does not have the
+/// others.
 const LEFT_OUT: [&str; 12] = [
     HALT_SCHEDULING,
     "backup.dir",
@@ -50,8 +51,8 @@ pub fn process_document(
     shown
 }
 
-/// The section `schedule` with computed values: the limit of each store, and the most keys of a Region that can be
-/// merged.
+/// The section `schedule` with computed values: the limit of each store, and the most keys of a Region that
+/// can be merged.
 pub fn schedule_section(settings: &Settings, stores: &[u64]) -> Map<String, Value> {
     let mut section = settings.section("schedule");
     let lasting = settings.lasting();

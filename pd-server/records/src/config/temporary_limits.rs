@@ -1,5 +1,6 @@
-//! Temporary store limits. They are stored among the temporary values of settings, with one entry per store and kind, because
-//! each has its own end. A version that does not know these entries ignores them, and keeps them until they expire.
+//! Temporary store limits. They are stored among the temporary values of settings, with one entry per store
+//! and kind, because each has its own end. A version that does not know these entries ignores them, and keeps
+//! them until they expire.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ pub(super) fn name(store: Option<u64>, kind: LimitKind) -> String {
     format!("{PREFIX}{store}.{kind}")
 }
 
-/// Overrides the permanent limits in `config`. The entry of a single store takes precedence over the one for all stores.
+/// Overrides the permanent limits in `config`. The entry of a single store takes precedence over the one for
+/// all stores.
 pub(super) fn apply(entries: &BTreeMap<String, Temporary>, config: &mut ClusterConfig) {
     let limits = entries.iter().filter_map(|(name, entry)| {
         let (store, kind) = name.strip_prefix(PREFIX)?.split_once('.')?;

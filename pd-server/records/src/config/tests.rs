@@ -497,11 +497,11 @@ fn settings_without_effect_are_listed_with_their_values() {
 }
 
 #[test]
-fn without_a_name_a_member_keeps_that_of_its_folder() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+fn without_a_name_a_member_keeps_that_of_its_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     let line = format!("--data-dir {}", data.display());
-    assert_eq!(load(&line, "").unwrap().name, "pd-here", "a new folder");
+    assert_eq!(load(&line, "").unwrap().name, "pd-here", "a new directory");
     drop(pd_kv::data_dir::DataDir::open(&data, "pd-old-host").unwrap());
     let config = load(&line, "").unwrap();
     assert_eq!(
@@ -511,7 +511,11 @@ fn without_a_name_a_member_keeps_that_of_its_folder() {
     // The command line of a container can also contain the host name.
     let line = format!("{line} --initial-cluster pd-here=http://127.0.0.1:2380");
     assert_eq!(load(&line, "").unwrap().initial_cluster[0].name, "pd-old-host");
-    assert_eq!(load(&format!("{line} --name pd-here"), "").unwrap().name, "pd-here", "the folder refuses it");
+    assert_eq!(
+        load(&format!("{line} --name pd-here"), "").unwrap().name,
+        "pd-here",
+        "the directory refuses it"
+    );
 }
 
 #[test]

@@ -45,8 +45,8 @@ pub(super) fn unapplied(setting: &Setting, value: &Value) -> Option<Value> {
     (setting.effect == SettingEffect::NotYet).then(|| value.clone())
 }
 
-/// Whether an adopted cluster can have this value although no user has set it. It is the default of v8.5, and switches the feature
-/// off.
+/// Whether an adopted cluster can have this value although no user has set it. It is the default of v8.5, and
+/// switches the feature off.
 fn is_chosen_by_tikv_pd(setting: &Setting, value: &Value) -> bool {
     setting.name == "schedule.split-scatter-schedule-limit" && *value == 0
 }

@@ -156,8 +156,8 @@ pub(super) const fn millis(millis: u64) -> ReadableDuration {
     ReadableDuration(Duration::from_millis(millis))
 }
 
-/// Longest duration. Go stores durations as 64-bit nanoseconds, and Go tools cannot read a configuration with a longer
-/// one.
+/// Longest duration. Go stores durations as 64-bit nanoseconds, and Go tools cannot read a configuration with
+/// a longer one.
 const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
 
 /// Reads a duration in Go's form: numbers with units in any order, such as `1h30m`, `1.5s`, `100ms`.

@@ -1,4 +1,5 @@
-//! Versions of stores, and the cluster version, which is the lowest version of all stores that are not removed.
+//! Versions of stores, and the cluster version, which is the lowest version of all stores that are not
+//! removed.
 
 use semver::Version;
 
@@ -20,8 +21,8 @@ pub fn parse(text: &str) -> Result<Version, BadVersion> {
     Version::parse(bare).map_err(|_| BadVersion { text: text.to_owned() })
 }
 
-/// True if a store with version `store` can join a cluster with version `cluster`. Its major and minor version must not
-/// be lower.
+/// True if a store with version `store` can join a cluster with version `cluster`. Its major and minor
+/// version must not be lower.
 pub fn compatible(cluster: &Version, store: &Version) -> bool {
     (store.major, store.minor) >= (cluster.major, cluster.minor)
 }

@@ -121,7 +121,8 @@ impl BarrierScope {
 }
 
 impl ServiceSafePoint {
-    /// Time until the safe point expires, in seconds. As in tikv/pd, one that never expires counts down from `i64::MAX`.
+    /// Time until the safe point expires, in seconds. As in tikv/pd, one that never expires counts down from
+    /// `i64::MAX`.
     pub fn ttl_s(&self, now_s: i64) -> i64 {
         self.expired_at.saturating_sub(now_s).max(0)
     }

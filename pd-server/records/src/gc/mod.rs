@@ -1,4 +1,5 @@
-//! GC safe points: the timestamp up to which stores may drop old versions, and the barriers that hold it back.
+//! GC safe points: the timestamp up to which stores may drop old versions, and the barriers that hold it
+//! back.
 //!
 //! | record | meaning |
 //! |---|---|
@@ -6,12 +7,13 @@
 //! | GC safe point | Stores may drop versions that only older snapshots need. It is never above the transaction safe point. |
 //! | barrier | A service, such as a backup, needs all snapshots from here on, until the barrier expires. |
 //!
-//! The garbage collector moves the transaction safe point first, but not beyond a barrier or the oldest transaction. Then
-//! it moves the GC safe point. Neither goes back, so neither may lie in the future. A barrier may, because it then holds
-//! nothing back, and TiCDC and BR remove theirs with the largest timestamp.
+//! The garbage collector moves the transaction safe point first, but not beyond a barrier or the oldest
+//! transaction. Then it moves the GC safe point. Neither goes back, so neither may lie in the future. A
+//! barrier may, because it then holds nothing back, and TiCDC and BR remove theirs with the largest
+//! timestamp.
 //!
-//! Clients up to v8.5 know barriers as service safe points, and the transaction safe point as the one of the service
-//! [`GC_WORKER`].
+//! Clients up to v8.5 know barriers as service safe points, and the transaction safe point as the one of the
+//! service [`GC_WORKER`].
 
 mod barrier;
 mod blocker;
@@ -37,12 +39,14 @@ pub(crate) const GC_WORKER: &str = "gc_worker";
 /// A backup service whose safe point counts for all keyspaces.
 const NATIVE_BR: &str = "native_br";
 
-/// Limit for the number of barriers of a scope. A cluster has one for each running backup and each changefeed.
+/// Limit for the number of barriers of a scope. A cluster has one for each running backup and each
+/// changefeed.
 const BARRIERS_MAX: usize = 10_000;
 const BARRIER_ID_BYTES_MAX: usize = 1_024;
 /// Most expired barriers that one change removes. The next change removes more.
 const REMOVED_MAX: usize = TXN_OPERATIONS_MAX / 2;
-/// Number of attempts to write while other clients change the transaction safe point through MetaStorage or etcd's API.
+/// Number of attempts to write while other clients change the transaction safe point through MetaStorage or
+/// etcd's API.
 const TRIES_MAX: usize = 16;
 /// A list of all keyspaces lets other calls go first after this many, which take about a millisecond.
 const KEYSPACES_PER_LOCK: usize = 64;
@@ -64,8 +68,8 @@ pub struct GcLeader<'a> {
     pub tso: &'a TsoHandle,
     /// The time that decides whether a barrier has expired, in seconds since 1970.
     pub now_s: i64,
-    /// The time from which TTLs in requests and responses count. It is later than `now_s` if the leader's clock may be
-    /// behind, because the next leader would otherwise find a new barrier expired.
+    /// The time from which TTLs in requests and responses count. It is later than `now_s` if the leader's
+    /// clock may be behind, because the next leader would otherwise find a new barrier expired.
     pub ttl_start_s: i64,
 }
 
@@ -164,7 +168,8 @@ impl SafePoints {
         self.read(keys, move |kv, keys| scope.read(kv, keys)).await
     }
 
-    /// The states of all enabled keyspaces that collect their own garbage, by ID. `None` for other enabled keyspaces.
+    /// The states of all enabled keyspaces that collect their own garbage, by ID. `None` for other enabled
+    /// keyspaces.
     pub async fn keyspace_states(&self, keys: &Keys) -> Result<Vec<(u32, Option<GcState>)>, GcError> {
         let (mut states, mut next) = (Vec::new(), Some(0));
         while let Some(start) = next {
@@ -220,8 +225,8 @@ impl SafePoints {
         Ok(advance)
     }
 
-    /// While the etcd of a tikv/pd owns the keys of other programs, this group does not see TiDB's running transactions. The
-    /// transaction safe point then stays where it is.
+    /// While the etcd of a tikv/pd owns the keys of other programs, this group does not see TiDB's running
+    /// transactions. The transaction safe point then stays where it is.
     fn reachable(&self, state: &GcState, target: u64) -> u64 {
         if self.kv.phase() == Phase::OldEtcdServes { state.txn_safe_point } else { target }
     }
@@ -251,8 +256,9 @@ impl SafePoints {
         .await
     }
 
-    /// Moves the GC safe point towards `target`, and the transaction safe point with it if that is behind. Returns the new
-    /// GC safe point. This is for clients that collect garbage themselves and know no transaction safe point.
+    /// Moves the GC safe point towards `target`, and the transaction safe point with it if that is behind.
+    /// Returns the new GC safe point. This is for clients that collect garbage themselves and know no
+    /// transaction safe point.
     pub async fn collect(&self, leader: GcLeader<'_>, scope: GcScope, target: u64) -> Result<u64, GcError> {
         let target = leader.tso.cap_at_now(target).await?;
         let alone = self.alone().await;
@@ -331,8 +337,9 @@ impl SafePoints {
         .await
     }
 
-    /// Handles the request of a client up to v8.5 to set or remove its safe point. A TTL of 0 or less removes it. Returns
-    /// the service with the smallest safe point. A requested safe point below that one is not stored.
+    /// Handles the request of a client up to v8.5 to set or remove its safe point. A TTL of 0 or less removes
+    /// it. Returns the service with the smallest safe point. A requested safe point below that one is not
+    /// stored.
     pub async fn update_service(
         &self,
         leader: GcLeader<'_>,
@@ -386,7 +393,8 @@ impl SafePoints {
         Ok(ServiceSafePoint::of(&GcBarrier { id, ts: advance.new, expires_at_s }, scope))
     }
 
-    /// Rejects a barrier of all keyspaces if one of them has already moved its transaction safe point beyond it.
+    /// Rejects a barrier of all keyspaces if one of them has already moved its transaction safe point beyond
+    /// it.
     async fn check_keyspaces(&self, leader: GcLeader<'_>, ts: u64) -> Result<(), GcError> {
         self.read(leader.keys, move |kv, keys| {
             let all = keyspaces::list(kv, keys, 0, usize::MAX)?;
@@ -443,7 +451,8 @@ pub fn worker_record(kv: &Kv, keys: &Keys, scope: GcScope) -> Result<(bytes::Byt
     Ok((scope.key(keys, GC_WORKER), scope.encode(&worker).into()))
 }
 
-/// The barrier or transaction that needs the oldest snapshots, over all keyspaces. `now_s` is in seconds since 1970.
+/// The barrier or transaction that needs the oldest snapshots, over all keyspaces. `now_s` is in seconds
+/// since 1970.
 pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<Blocker>, GcError> {
     let mut oldest = GcScope::Unified.read(kv, keys)?.blocker(now_s);
     for keyspace in keyspaces::list(kv, keys, 0, usize::MAX)? {
@@ -455,8 +464,8 @@ pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<Blocker>, 
     Ok(oldest)
 }
 
-/// The GC safe point, unless it has never been set or has advanced within the history that is still kept, which is
-/// about an hour.
+/// The GC safe point, unless it has never been set or has advanced within the history that is still kept,
+/// which is about an hour.
 pub fn standing_safe_point(kv: &Kv, keys: &Keys) -> Result<Option<u64>, KvError> {
     let found = kv.get(&keys.gc_safe_point())?;
     let standing = found.filter(|found| found.version == 1 || found.mod_revision <= kv.compacted());
@@ -491,14 +500,15 @@ impl GcState {
     fn advance(&self, target: u64, now_s: i64) -> TxnAdvance {
         let old = self.txn_safe_point;
         let blocker = self.blocker(now_s).filter(|blocker| blocker.ts() < target);
-        // A TiDB server or an earlier version may have set a barrier below the transaction safe point. Such a barrier
-        // stops the safe point, but does not move it back.
+        // A TiDB server or an earlier version may have set a barrier below the transaction safe point. Such a
+        // barrier stops the safe point, but does not move it back.
         let new = blocker.as_ref().map_or(target, Blocker::ts).max(old);
         TxnAdvance { old, new, blocker: blocker.filter(|_| new < target) }
     }
 
-    /// The timestamp of the oldest barrier that has not expired, or `u64::MAX`. The GC safe point stops there even if the
-    /// transaction safe point is ahead, because clients write that key without regard to barriers.
+    /// The timestamp of the oldest barrier that has not expired, or `u64::MAX`. The GC safe point stops there
+    /// even if the transaction safe point is ahead, because clients write that key without regard to
+    /// barriers.
     fn oldest_barrier_ts(&self, now_s: i64) -> u64 {
         let barriers = self.barriers.iter().chain(&self.global_barriers);
         barriers

@@ -1,4 +1,5 @@
-//! The records of garbage collection. Keyspaces that do not collect their own garbage share one set of records.
+//! The records of garbage collection. Keyspaces that do not collect their own garbage share one set of
+//! records.
 
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
@@ -82,8 +83,8 @@ impl GcScope {
 
     pub(super) fn put_txn(self, keys: &Keys, txn_safe_point: u64) -> Vec<Op> {
         let mut ops = vec![Op::put(self.txn_key(), keys::encode_decimal(txn_safe_point))];
-        // Members of earlier versions read the transaction safe point from the service safe point of the garbage
-        // collector.
+        // Members of earlier versions read the transaction safe point from the service safe point of the
+        // garbage collector.
         let worker = GcBarrier { id: GC_WORKER.to_owned(), ts: txn_safe_point, expires_at_s: None };
         let scope = BarrierScope::One(self);
         if self == Self::Unified {

@@ -33,8 +33,8 @@ pub fn range(mode: KeyMode, keyspace_id: u32) -> Range<Bytes> {
     encode(prefix, keyspace_id)..end
 }
 
-/// TiKV stores keys in groups of 8 bytes, each followed by a marker for the number of padding bytes. These 4 bytes are
-/// one group.
+/// TiKV stores keys in groups of 8 bytes, each followed by a marker for the number of padding bytes. These 4
+/// bytes are one group.
 fn encode(prefix: u8, keyspace_id: u32) -> Bytes {
     let [_, high, middle, low] = keyspace_id.to_be_bytes();
     Bytes::copy_from_slice(&[prefix, high, middle, low, 0, 0, 0, 0, 0xfb])

@@ -123,7 +123,8 @@ impl Keyspaces {
         Ok(self.writer.txn(txn.when(Compare::value(meta, record))).await?.succeeded)
     }
 
-    /// A keyspace with its record. The same keyspace can have records that differ, because maps have no order.
+    /// A keyspace with its record. The same keyspace can have records that differ, because maps have no
+    /// order.
     async fn stored(&self, keyspace: KeyspaceRef) -> Result<(Bytes, Keyspace), KeyspaceError> {
         self.read(move |kv, keys| {
             let found = keyspace.find(kv, keys)?;
@@ -135,8 +136,8 @@ impl Keyspaces {
         .await
     }
 
-    /// The stored value of the last ID that PD gave to a keyspace, and the ID of a new one. Rejects a name or a chosen ID
-    /// that is taken.
+    /// The stored value of the last ID that PD gave to a keyspace, and the ID of a new one. Rejects a name or
+    /// a chosen ID that is taken.
     async fn free_id(
         &self,
         chosen_id: Option<u32>,

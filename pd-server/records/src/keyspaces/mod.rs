@@ -1,4 +1,5 @@
-//! Keyspaces divide the keys of a cluster among tenants. Each keyspace has a name, and an ID that begins its keys.
+//! Keyspaces divide the keys of a cluster among tenants. Each keyspace has a name, and an ID that begins its
+//! keys.
 
 mod bounds;
 mod changes;

@@ -12,7 +12,8 @@ use super::{DEFAULT_KEYSPACE_ID, KeyspaceError};
 /// The highest keyspace ID. IDs have 24 bits.
 pub const KEYSPACE_ID_MAX: u32 = 0xff_ffff;
 
-/// Setting of a keyspace that says who collects its garbage, and the value for a keyspace that does it itself.
+/// Setting of a keyspace that says who collects its garbage, and the value for a keyspace that does it
+/// itself.
 const GC_MANAGEMENT: &str = "gc_management_type";
 const GC_BY_ITSELF: &str = "keyspace_level";
 const GC_BY_ITSELF_IN_V8: &str = "keyspace_level_gc";
@@ -47,7 +48,8 @@ impl Keyspace {
         self.config.get(GC_MANAGEMENT).is_some_and(|by| by == GC_BY_ITSELF)
     }
 
-    /// Gives an older keyspace with a garbage collector of its own the setting that says so. Returns whether it did.
+    /// Gives an older keyspace with a garbage collector of its own the setting that says so. Returns whether
+    /// it did.
     pub fn note_own_garbage(&mut self, has_own_safe_point: bool) -> bool {
         let is_own = match self.config.get(GC_MANAGEMENT) {
             Some(by) => by == GC_BY_ITSELF_IN_V8,
@@ -76,7 +78,8 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Sets and removes settings, if the present ones are as `expected`. `None` means that a setting does not exist.
+    /// Sets and removes settings, if the present ones are as `expected`. `None` means that a setting does not
+    /// exist.
     pub fn configure(
         &mut self,
         changes: &BTreeMap<String, Option<String>>,

@@ -1,5 +1,5 @@
-//! The audit log: one line of JSON for each request that changed something. It has files of its own in the data directory, so
-//! that it does not depend on the settings of the log.
+//! The audit log: one line of JSON for each request that changed something. It has files of its own in the
+//! data directory, so that it does not depend on the settings of the log.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -30,8 +30,8 @@ const ROTATION: Rotation = Rotation { bytes_max: 8 << 20, age_max: None, files_m
 /// Most bytes of the lines in a response, for each of the two kinds of files.
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// Shortest time between two writes of the file. Clients of etcd's API can make thousands of changes per second, and a
-/// write for each would cost as much as the change.
+/// Shortest time between two writes of the file. Clients of etcd's API can make thousands of changes per
+/// second, and a write for each would cost as much as the change.
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 /// Most lines of one write. A file is rotated between writes only.
 const WRITE_LINES_MAX: usize = 64;
@@ -64,7 +64,8 @@ struct AuditState {
 }
 
 impl AuditLog {
-    /// Opens the log in a data directory. If that fails, the member reports it and serves without an audit log.
+    /// Opens the log in a data directory. If that fails, the member reports it and serves without an audit
+    /// log.
     pub fn open(directory: &Path, cipher: &Cipher, member: &str) -> Self {
         let files: Result<Vec<_>, _> = AUDIT_LOGS
             .iter()

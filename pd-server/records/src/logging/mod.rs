@@ -1,5 +1,5 @@
-//! The log of this process: its destination, its format, and its level, which can change while the process runs. Panics
-//! are logged, too.
+//! The log of this process: its destination, its format, and its level, which can change while the process
+//! runs. Panics are logged, too.
 
 mod audit;
 mod queue;
@@ -95,7 +95,8 @@ pub fn finish() {
     }
 }
 
-/// Logs each panic before it is printed to standard error. If the log is a file, standard error is often not kept.
+/// Logs each panic before it is printed to standard error. If the log is a file, standard error is often not
+/// kept.
 fn log_panics() {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

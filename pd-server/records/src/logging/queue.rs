@@ -1,6 +1,8 @@
-//! Writes log lines on a thread of its own, so that a blocked pipe or a stalled disk holds up no other thread.
+//! Writes log lines on a thread of its own, so that a blocked pipe or a stalled disk holds up no other
+//! thread.
 //!
-//! A thread that logs still waits a moment for its line. So the log is complete if the process exits or is killed next.
+//! A thread that logs still waits a moment for its line. So the log is complete if the process exits or is
+//! killed next.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -40,7 +42,8 @@ impl LineQueue {
         Ok(queue)
     }
 
-    /// Takes one line with each write. It waits until that line is written, or the output has been blocked for `patience`.
+    /// Takes one line with each write. It waits until that line is written, or the output has been blocked
+    /// for `patience`.
     pub fn writer(&self, patience: Duration) -> LineWriter<'_> {
         LineWriter { queue: self, patience }
     }

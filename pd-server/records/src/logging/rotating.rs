@@ -1,5 +1,5 @@
-//! A log file with rotation. When the file reaches its largest size, it is renamed and a new one is started. Renamed
-//! files are deleted by age and number. Their names are those of tikv/pd: `pd.log` becomes
+//! A log file with rotation. When the file reaches its largest size, it is renamed and a new one is started.
+//! Renamed files are deleted by age and number. Their names are those of tikv/pd: `pd.log` becomes
 //! `pd-2026-12-20T07-50-30.123.log`.
 
 use std::fs::{self, File};
@@ -116,8 +116,8 @@ impl LogFiles {
         Self { path: path.to_path_buf() }
     }
 
-    /// The file that follows those renamed until `time`, with the time at which it was renamed. The last one is being written
-    /// and has no time.
+    /// The file that follows those renamed until `time`, with the time at which it was renamed. The last one
+    /// is being written and has no time.
     pub fn after(&self, time: SystemTime) -> (Option<SystemTime>, PathBuf) {
         let next = self.renamed().into_iter().find(|(renamed, _)| *renamed > time);
         next.map_or_else(|| (None, self.path.clone()), |(renamed, path)| (Some(renamed), path))
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_folder_is_made_and_files_change_by_size_and_go_by_number() {
+    fn the_directory_is_made_and_files_change_by_size_and_go_by_number() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/logs/pd.log");
         let rotation = Rotation { bytes_max: 20, files_max: Some(2), ..Rotation::default() };

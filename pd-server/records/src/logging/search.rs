@@ -16,14 +16,15 @@ use crate::config::LogLevel;
 const PATTERNS_MAX: usize = 16;
 /// Most bytes of all patterns together.
 const PATTERN_BYTES_MAX: usize = 4 << 10;
-/// Most bytes of all compiled patterns together. A word character alone needs more than 40 KiB, because it means the letters
-/// of all languages.
+/// Most bytes of all compiled patterns together. A word character alone needs more than 40 KiB, because it
+/// means the letters of all languages.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// Most bytes of a line. The rest is left out.
 const LINE_BYTES_MAX: usize = 16 << 10;
 /// Bytes that a line takes in a response in addition to its text.
 const LINE_HEAD_BYTES: usize = 32;
-/// Longest time until a search returns the lines found so far. A search can only be cancelled between two such steps.
+/// Longest time until a search returns the lines found so far. A search can only be cancelled between two
+/// such steps.
 const STEP: Duration = Duration::from_millis(100);
 
 /// The conditions of a search.
@@ -59,8 +60,8 @@ pub struct LogLine {
     pub text: String,
 }
 
-/// A search in progress. It returns the lines in parts of at most [`SMALL_RESPONSE_BYTES`]. A part is empty if nothing was found
-/// in time. Each part blocks on the disk.
+/// A search in progress. It returns the lines in parts of at most [`SMALL_RESPONSE_BYTES`]. A part is empty
+/// if nothing was found in time. Each part blocks on the disk.
 ///
 /// Files are read to their ends, because a clock that was set back puts later lines before earlier ones.
 pub struct LogSearch {
@@ -68,7 +69,8 @@ pub struct LogSearch {
     levels: Vec<LogLevel>,
     patterns: Vec<Regex>,
     files: LogFiles,
-    /// The files that were renamed until this time are read, or too old. `None` if there are no further files.
+    /// The files that were renamed until this time are read, or too old. `None` if there are no further
+    /// files.
     done_until: Option<SystemTime>,
     /// The file that is being read, as long as it was when it was opened.
     open: Option<BufReader<Take<File>>>,

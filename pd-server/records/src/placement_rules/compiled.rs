@@ -20,8 +20,8 @@ impl CompiledRules {
         &self.rules
     }
 
-    /// Compiles another set, in a time that depends on how much it differs from this one. Without rules, the planner uses
-    /// the one that follows from the configuration.
+    /// Compiles another set, in a time that depends on how much it differs from this one. Without rules, the
+    /// planner uses the one that follows from the configuration.
     pub fn updated(&self, set: &RuleSet) -> Result<CompiledRules, RuleError> {
         if !set.has_rules() {
             return Ok(CompiledRules::default());
@@ -42,8 +42,8 @@ impl CompiledRules {
         Ok(CompiledRules { rules: self.rules.changed(change)?, source: set.clone() })
     }
 
-    /// Like [`Self::updated`], for stored rules, in which the record of the default rule can be unreadable. If the other
-    /// rules are not enough, the default rule that follows from the configuration replaces it.
+    /// Like [`Self::updated`], for stored rules, in which the record of the default rule can be unreadable.
+    /// If the other rules are not enough, the default rule that follows from the configuration replaces it.
     pub fn updated_or_repaired(
         &self,
         set: &RuleSet,

@@ -10,8 +10,8 @@ use crate::config::{ClusterConfig, ConfigChangeError, SettingError};
 /// Returns what the transaction that changes the configuration must also check and write. Blocks on the disk.
 ///
 /// # Errors
-/// As tikv/pd, it rejects the change if it would have no effect, because the default rule is missing, covers only some
-/// keys, or already differs from the configuration.
+/// As tikv/pd, it rejects the change if it would have no effect, because the default rule is missing, covers
+/// only some keys, or already differs from the configuration.
 pub fn follow_config(
     kv: &Kv,
     keys: &Keys,
@@ -25,7 +25,8 @@ pub fn follow_config(
     let key = keys.default_placement_rule();
     let Some(found) = kv.get(&key)? else {
         let others = kv.range(&KeyRange::prefix(keys.placement_rules()), 1, None)?;
-        // Without any stored rule, the planner's own rule follows. The condition fails if a rule is set meanwhile.
+        // Without any stored rule, the planner's own rule follows. The condition fails if a rule is set
+        // meanwhile.
         let is_followed = others.kvs.is_empty();
         return if is_followed { Ok(Txn::default().when(Compare::absent(key))) } else { Err(only_default()) };
     };
@@ -50,8 +51,8 @@ impl RuleSet {
     }
 }
 
-/// The default rule after the change. `None` if it already has the new values. This is so when a user has just set the rule,
-/// and the configuration follows it.
+/// The default rule after the change. `None` if it already has the new values. This is so when a user has
+/// just set the rule, and the configuration follows it.
 fn edit(
     rule: &RuleRecord,
     old: &RuleRecord,

@@ -9,8 +9,8 @@ use scheduler::{RuleName, differences};
 use super::record::{BadRule, Bundle, DEFAULT_GROUP, DEFAULT_ID, GroupRecord, RuleRecord};
 use crate::config::ClusterConfig;
 
-/// Most placement rules and groups. TiDB sets one group and a few rules for each table and partition with a placement policy,
-/// and one more rule for TiFlash replicas. This leaves room for well over 100,000 of them.
+/// Most placement rules and groups. TiDB sets one group and a few rules for each table and partition with a
+/// placement policy, and one more rule for TiFlash replicas. This leaves room for well over 100,000 of them.
 pub const RULES_MAX: usize = 1_000_000;
 /// Most bytes of all rules and groups.
 pub const BYTES_MAX: usize = 512 << 20;
@@ -259,8 +259,8 @@ impl RuleSet {
         Ok(())
     }
 
-    /// Counts the versions of the rules that were changed since `before`. New rules get the time `now_s`. A rule that was
-    /// set again without a change stays as it was.
+    /// Counts the versions of the rules that were changed since `before`. New rules get the time `now_s`. A
+    /// rule that was set again without a change stays as it was.
     pub fn count_versions(&mut self, before: &RuleSet, now_s: u64) {
         let edited = self.rules.clone();
         for (_, old, new) in differences(&before.rules, &edited) {
@@ -294,8 +294,8 @@ impl RuleSet {
         &self.rules
     }
 
-    /// Returns why the set is too large. `None` if it is not, or if it has not grown since `before`: rules can always be
-    /// deleted.
+    /// Returns why the set is too large. `None` if it is not, or if it has not grown since `before`: rules
+    /// can always be deleted.
     #[must_use]
     pub fn exceeded_limit(&self, before: &RuleSet) -> Option<String> {
         let count = self.count();

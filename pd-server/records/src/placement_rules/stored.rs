@@ -11,8 +11,8 @@ use super::rule_set::RuleSet;
 use crate::mirror::Records;
 use crate::revisions::RecordRevisions;
 
-/// The stored rules, with the revision of each record. A change is written only if its records still have these
-/// revisions.
+/// The stored rules, with the revision of each record. A change is written only if its records still have
+/// these revisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredRules {
     set: RuleSet,
@@ -25,7 +25,8 @@ impl Records for StoredRules {
         vec![KeyRange::between(keys.rule_groups(), keys.placement_rules_end())]
     }
 
-    /// A broken record is left out with a warning, as in tikv/pd, because it must not keep this member from leading.
+    /// A broken record is left out with a warning, as in tikv/pd, because it must not keep this member from
+    /// leading.
     fn apply(&mut self, keys: &Keys, key: &Bytes, record: Option<&KeyValue>) {
         let read = if let Some(name) = key.strip_prefix(&keys.placement_rules()[..]) {
             if let Some(name) = rule_name(name).filter(|it| keys.placement_rule(&it.group_id, &it.id) == key)

@@ -38,7 +38,8 @@ impl LabelSet {
         self.check_overlaps()
     }
 
-    /// Deletes groups with their key ranges. Without `force`, each group must exist and must not have key ranges.
+    /// Deletes groups with their key ranges. Without `force`, each group must exist and must not have key
+    /// ranges.
     pub fn delete_groups(&mut self, ids: &[String], force: bool) -> Result<(), AffinityError> {
         if ids.is_empty() {
             return Err(AffinityError::Empty("no group ids provided"));

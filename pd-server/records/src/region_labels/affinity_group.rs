@@ -1,5 +1,5 @@
-//! Affinity groups in the JSON form of tikv/pd. A group has two records. This one names its stores, and a label rule has its
-//! key ranges.
+//! Affinity groups in the JSON form of tikv/pd. A group has two records. This one names its stores, and a
+//! label rule has its key ranges.
 
 use scheduler::StoreId;
 use serde::{Deserialize, Serialize};

@@ -55,7 +55,8 @@ impl LabelSet {
 
     /// Adds a rule, or replaces the one with the same ID.
     pub fn set(&mut self, mut rule: LabelRuleRecord) {
-        // A parsed list has room for four items and usually holds one, which would double the memory of a rule.
+        // A parsed list has room for four items and usually holds one, which would double the memory of a
+        // rule.
         rule.labels.shrink_to_fit();
         rule.data.shrink_to_fit();
         self.set_shared(Arc::new(rule));
@@ -146,8 +147,8 @@ impl LabelSet {
         differences(&before.groups, &self.groups).map(|(id, ..)| id)
     }
 
-    /// Returns why the set is too large. `None` if it is not, or if it has not grown since `before`: rules can always be
-    /// deleted.
+    /// Returns why the set is too large. `None` if it is not, or if it has not grown since `before`: rules
+    /// can always be deleted.
     #[must_use]
     pub fn exceeded_limit(&self, before: &LabelSet) -> Option<String> {
         let counts =

@@ -1,6 +1,6 @@
-//! Label rules as clients set them, and their records in the replicated state. A rule gives all Regions in its key ranges
-//! labels. The planner finds the labels of a Region and obeys them (`scheduler`), and `pd-cluster` changes the
-//! rules.
+//! Label rules as clients set them, and their records in the replicated state. A rule gives all Regions in
+//! its key ranges labels. The planner finds the labels of a Region and obeys them (`scheduler`), and
+//! `pd-cluster` changes the rules.
 //!
 //! A label can have a time limit. Then it ends by itself. Its record is removed with the next change.
 //!

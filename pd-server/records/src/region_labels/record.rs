@@ -93,7 +93,8 @@ impl LabelRuleRecord {
         self
     }
 
-    /// Checks the rule and converts it for the planner, with all labels. The texts of the errors are those of tikv/pd.
+    /// Checks the rule and converts it for the planner, with all labels. The texts of the errors are those of
+    /// tikv/pd.
     pub fn to_rule(&self) -> Result<LabelRule, BadRule> {
         if self.id.is_empty() {
             return Err(self.wrong("id", "empty rule id"));
@@ -132,15 +133,16 @@ impl LabelRuleRecord {
             index: self.index,
             labels: self.labels.iter().map(label).collect(),
             ranges,
-            // The default keyspace does not split Regions. In tikv/pd it does, which gives a cluster without keyspaces
-            // two more Regions. Other keyspaces get their own Regions when they are created.
+            // The default keyspace does not split Regions. In tikv/pd it does, which gives a cluster without
+            // keyspaces two more Regions. Other keyspaces get their own Regions when they are created.
             splits: self.id != keyspace_rule(DEFAULT_KEYSPACE_ID),
             // An affinity group is read from its own record.
             affinity: None,
         })
     }
 
-    /// Rejects a rule whose labels have all expired, because setting it would only delete the rule with the same ID.
+    /// Rejects a rule whose labels have all expired, because setting it would only delete the rule with the
+    /// same ID.
     pub fn check_expiry(&self, now_ms: u64) -> Result<(), BadRule> {
         if !self.labels.is_empty() && self.at(now_ms).is_none() {
             return Err(self.wrong("labels", "region label with expired ttl"));

@@ -13,8 +13,8 @@ use crate::keyspaces::KEYSPACE_ID_MAX;
 use crate::mirror::Records;
 use crate::revisions::RecordRevisions;
 
-/// The stored rules and groups, with the revision of each record. A change is written only if its records still have these
-/// revisions.
+/// The stored rules and groups, with the revision of each record. A change is written only if its records
+/// still have these revisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredLabels {
     set: LabelSet,

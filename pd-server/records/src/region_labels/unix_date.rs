@@ -9,8 +9,8 @@ pub fn format(at_s: u64) -> String {
     utc::format("%a %b %e %T UTC %Y", Duration::from_secs(at_s))
 }
 
-/// Reads a time in seconds since 1970. The time zone must be UTC: other names mean different offsets in different
-/// places. Like Go, this treats them as UTC.
+/// Reads a time in seconds since 1970. The time zone must be UTC: other names mean different offsets in
+/// different places. Like Go, this treats them as UTC.
 pub fn parse(text: &str) -> Result<u64, String> {
     let wrong = || format!("{text:?} is not a date such as {:?}", format(1_797_865_445));
     let words: Vec<&str> = text.split_ascii_whitespace().collect();

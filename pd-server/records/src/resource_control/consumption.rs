@@ -51,7 +51,8 @@ impl Consumed {
         Self { earlier, ..Self::default() }
     }
 
-    /// The record of a group's state, in tikv/pd's format. It has no tokens, because a new leader starts with full buckets.
+    /// The record of a group's state, in tikv/pd's format. It has no tokens, because a new leader starts with
+    /// full buckets.
     pub(super) fn record(&self) -> String {
         let mut total = self.total();
         let (amounts, counts) = fields(&mut total);

@@ -42,7 +42,8 @@ pub fn default_group(keyspace_id: u32) -> ResourceGroup {
     }
 }
 
-/// The keyspace that a message names. Clients without a keyspace name none. Older clients leave out an ID of 0.
+/// The keyspace that a message names. Clients without a keyspace name none. Older clients leave out an ID of
+/// 0.
 pub fn keyspace_id(named: Option<KeyspaceIdValue>) -> u32 {
     match named.map(|id| id.keyspace) {
         None => NO_KEYSPACE_ID,

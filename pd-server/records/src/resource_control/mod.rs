@@ -1,8 +1,8 @@
 //! Resource control: how many request units the clients of a resource group may spend.
 //!
-//! The settings of the groups are in the replicated state, where clients and stores watch them. The leader keeps the
-//! groups in memory, with their tokens and their consumption. It saves the consumption, because people bill by it. Tokens
-//! are not saved, so a new leader starts with full buckets.
+//! The settings of the groups are in the replicated state, where clients and stores watch them. The leader
+//! keeps the groups in memory, with their tokens and their consumption. It saves the consumption, because
+//! people bill by it. Tokens are not saved, so a new leader starts with full buckets.
 
 mod consumption;
 mod group;
@@ -120,8 +120,8 @@ impl GroupId {
 }
 
 impl StoredGroups {
-    /// Reads the groups for a new leader term. Blocks on the disk. A broken record is left out, because it must not keep
-    /// this member from leading.
+    /// Reads the groups for a new leader term. Blocks on the disk. A broken record is left out, because it
+    /// must not keep this member from leading.
     pub fn load(kv: &Kv) -> Result<Self, KvError> {
         let mut groups = BTreeMap::new();
         for prefix in [keys::RESOURCE_GROUP_SETTINGS, keys::RESOURCE_GROUP_KEYSPACE_SETTINGS] {
@@ -204,7 +204,8 @@ impl ResourceGroups {
         .await
     }
 
-    /// Replaces the settings of a group. Its clients keep their tokens, and it keeps its limits if the request has none.
+    /// Replaces the settings of a group. Its clients keep their tokens, and it keeps its limits if the
+    /// request has none.
     pub async fn modify(&self, asked: ResourceGroup) -> Result<(), GroupError> {
         let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.name.clone() };
         self.begin_keyspace(id.keyspace_id).await?;
@@ -248,8 +249,8 @@ impl ResourceGroups {
         .await
     }
 
-    /// Grants tokens to a client of a group, for its next `period`. `None` for a group that does not exist or has no
-    /// limits in its settings.
+    /// Grants tokens to a client of a group, for its next `period`. `None` for a group that does not exist or
+    /// has no limits in its settings.
     pub fn request(&self, id: &GroupId, client: u64, needed: f64, period: Duration) -> Option<Grant> {
         let mut groups = self.groups.lock();
         let group = groups.get_mut(id)?;
@@ -298,7 +299,8 @@ impl ResourceGroups {
         true
     }
 
-    /// The default group exists in each keyspace from the first request on. Its record is written once it is changed.
+    /// The default group exists in each keyspace from the first request on. Its record is written once it is
+    /// changed.
     pub async fn begin_keyspace(&self, keyspace_id: u32) -> Result<(), GroupError> {
         let id = GroupId { keyspace_id, name: DEFAULT_GROUP.to_owned() };
         if self.groups.lock().contains_key(&id) {

@@ -1,5 +1,5 @@
-//! Saves the consumption of resource groups, so that the next leader continues from it. TiDB computes the daily consumption
-//! of a group as the difference between two totals.
+//! Saves the consumption of resource groups, so that the next leader continues from it. TiDB computes the
+//! daily consumption of a group as the difference between two totals.
 
 use std::time::Duration;
 

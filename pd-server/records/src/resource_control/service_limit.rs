@@ -1,5 +1,5 @@
-//! The limit of a keyspace, which applies to all its groups together. Groups with a higher priority come first, and the
-//! others share the rest.
+//! The limit of a keyspace, which applies to all its groups together. Groups with a higher priority come
+//! first, and the others share the rest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -80,7 +80,8 @@ impl ServiceLimits {
         }
     }
 
-    /// Reduces what a group grants to a client for its next `period`, if the keyspace has too few tokens left.
+    /// Reduces what a group grants to a client for its next `period`, if the keyspace has too few tokens
+    /// left.
     pub fn reduce(&mut self, client: LimitedClient, grant: Grant, period: Duration, now: BootTime) -> Grant {
         let Some(limit) = self.0.get_mut(&client.keyspace_id) else { return grant };
         let higher = limit.priorities.iter().filter(|(priority, _)| **priority > client.priority);
@@ -111,7 +112,8 @@ mod tests {
     const PERIOD_S: u64 = 5;
     const SECOND_NS: u64 = 1_000_000_000;
 
-    /// Two groups ask for these tokens per second for 10 minutes. Returns what they get per second in the last 5.
+    /// Two groups ask for these tokens per second for 10 minutes. Returns what they get per second in the
+    /// last 5.
     fn granted(limits: &mut ServiceLimits, from_s: u64, asked: [(u32, f64); 2]) -> [f64; 2] {
         let mut granted = [0.0; 2];
         for second in (0..600).step_by(PERIOD_S as usize) {

@@ -1,8 +1,8 @@
 //! The tokens of a resource group. A client spends one token for each request unit.
 //!
-//! The bucket refills at a constant rate, and its clients share the refill. A client that has asked for less than the
-//! others gets more of it. A client that needs more tokens than it has gets a loan, at a limited speed. It spends the
-//! granted tokens over a trickle time. The formulas are those of tikv/pd.
+//! The bucket refills at a constant rate, and its clients share the refill. A client that has asked for less
+//! than the others gets more of it. A client that needs more tokens than it has gets a loan, at a limited
+//! speed. It spends the granted tokens over a trickle time. The formulas are those of tikv/pd.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,8 @@ const PERIOD_MAX: Duration = Duration::from_secs(600);
 pub struct TokenLimits {
     /// Tokens per second.
     pub rate: u64,
-    /// Most tokens that the bucket saves. If it is negative, there is no limit at all, and the rate does not count.
+    /// Most tokens that the bucket saves. If it is negative, there is no limit at all, and the rate does not
+    /// count.
     pub burst: i64,
 }
 
@@ -67,7 +68,8 @@ impl TokenBucket {
         self.spare + self.clients.values().map(|share| share.tokens).sum::<f64>()
     }
 
-    /// Changes the limits. If the clients owe tokens, their debts were made under the old limits and are forgiven.
+    /// Changes the limits. If the clients owe tokens, their debts were made under the old limits and are
+    /// forgiven.
     pub(crate) fn set_limits(&mut self, limits: TokenLimits, now: BootTime) {
         self.adjust_limits(limits, now);
         if self.tokens() <= 0.0 {
@@ -84,7 +86,8 @@ impl TokenBucket {
         self.limits = limits.with_rate();
     }
 
-    /// Grants a client up to `needed` tokens for the next `period`. A client that needs none gives its share back.
+    /// Grants a client up to `needed` tokens for the next `period`. A client that needs none gives its share
+    /// back.
     pub fn request(&mut self, client: u64, needed: f64, period: Duration, now: BootTime) -> Grant {
         let needed = if needed.is_finite() { needed.max(0.0) } else { 0.0 };
         let burst = self.limits.burst;
@@ -134,7 +137,8 @@ impl TokenBucket {
             self.spare.min(burst - self.clients.values().map(|share| share.tokens).sum::<f64>()).max(0.0);
     }
 
-    /// Returns a function for the part of refill, rate and burst that a client gets. All parts together are 1.
+    /// Returns a function for the part of refill, rate and burst that a client gets. All parts together are
+    /// 1.
     fn parts(&self) -> impl Fn(&ClientShare) -> f64 + use<> {
         let clients = self.clients.len();
         let even = 1.0 / clients.max(1) as f64;
@@ -142,7 +146,8 @@ impl TokenBucket {
         move |share| if all > 0.0 && clients > 1 { (1.0 - share.asked / all + even) * even } else { even }
     }
 
-    /// Adds a client that needs tokens, and removes those that need none. All clients then start with equal shares.
+    /// Adds a client that needs tokens, and removes those that need none. All clients then start with equal
+    /// shares.
     fn admit(&mut self, client: u64, needed: f64, now: BootTime) {
         let before = self.clients.len();
         let is_known = self.clients.contains_key(&client);

@@ -5,7 +5,8 @@ use pd_kv::state::TimestampBound;
 use super::{LOGICAL_END, Timestamp};
 
 const NS_PER_MS: u64 = 1_000_000;
-/// Timestamps stop following the clock this far below the bound, so that they go on while a stalled disk delays the next one.
+/// Timestamps stop following the clock this far below the bound, so that they go on while a stalled disk
+/// delays the next one.
 const RESERVE_MS: i64 = 100;
 
 /// The milliseconds in which a leader may allocate timestamps in its term.
@@ -46,10 +47,11 @@ impl Allocator {
         self.last = self.last.max(target);
     }
 
-    /// Allocates `count` consecutive timestamps and returns the highest. `None` if they do not fit below the bound.
+    /// Allocates `count` consecutive timestamps and returns the highest. `None` if they do not fit below the
+    /// bound.
     ///
-    /// The physical part follows the clock and never falls. It runs ahead of the clock only if the counter of a
-    /// millisecond is used up, or if the window starts later.
+    /// The physical part follows the clock and never falls. It runs ahead of the clock only if the counter of
+    /// a millisecond is used up, or if the window starts later.
     pub(super) fn allocate(&mut self, window: TimestampWindow, now_ms: i64, count: u32) -> Option<Timestamp> {
         let newest = now_ms.min(window.bound_ms - RESERVE_MS).max(window.start_ms);
         let base = if newest > self.last.physical_ms {

@@ -1,9 +1,10 @@
-//! Keeps timestamps that can never go back, such as safe points, out of the future when a client or store chooses them.
+//! Keeps timestamps that can never go back, such as safe points, out of the future when a client or store
+//! chooses them.
 
 use super::{Timestamp, TsoError, TsoHandle};
 
-/// How far a client's clock may be ahead. A value beyond that is rejected rather than capped, because a safe point at the
-/// present would drop all the history that the client meant to keep.
+/// How far a client's clock may be ahead. A value beyond that is rejected rather than capped, because a safe
+/// point at the present would drop all the history that the client meant to keep.
 const AHEAD_MAX_MS: i64 = 60_000;
 
 /// Why a timestamp was not accepted.
@@ -18,8 +19,8 @@ pub enum CapError {
 }
 
 impl TsoHandle {
-    /// Returns `ts` if it is in the past, or the current timestamp if it is slightly ahead. The clock is no measure for this,
-    /// because timestamps can be far ahead of it after a restore.
+    /// Returns `ts` if it is in the past, or the current timestamp if it is slightly ahead. The clock is no
+    /// measure for this, because timestamps can be far ahead of it after a restore.
     pub async fn cap_at_now(&self, ts: u64) -> Result<u64, CapError> {
         if ts <= self.issuer.last().composed() {
             return Ok(ts);

@@ -1,9 +1,9 @@
-//! The wall clock. It is held back if it runs ahead of the other members' clocks (rule 6). Otherwise, a clock that
-//! jumped would carry timestamps far into the future, and they could never go back.
+//! The wall clock. It is held back if it runs ahead of the other members' clocks (rule 6). Otherwise, a clock
+//! that jumped would carry timestamps far into the future, and they could never go back.
 //!
-//! A TTL that is stored as an expiry time can be granted by one leader and checked by another. So that no wrong clock
-//! cuts it short, it starts at [`WallClock::ttl_start_ms`], which corrects a clock that is behind, and is checked against
-//! [`WallClock::now_ms`], which corrects a clock that is ahead.
+//! A TTL that is stored as an expiry time can be granted by one leader and checked by another. So that no
+//! wrong clock cuts it short, it starts at [`WallClock::ttl_start_ms`], which corrects a clock that is
+//! behind, and is checked against [`WallClock::now_ms`], which corrects a clock that is ahead.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,8 +19,8 @@ const NS_PER_MS: u64 = 1_000_000;
 /// Wall time in milliseconds, limited by the clocks of the other members.
 #[derive(Debug)]
 pub struct WallClock {
-    /// Latest wall time that this clock may show, relative to the time since boot. Nobody can set the time since boot.
-    /// So a step of this member's wall clock does not move the limit.
+    /// Latest wall time that this clock may show, relative to the time since boot. Nobody can set the time
+    /// since boot. So a step of this member's wall clock does not move the limit.
     limit_ms: AtomicI64,
     /// The known clocks of the other members in ascending order, in ms and relative to the time since boot.
     others: watch::Sender<Vec<i64>>,
@@ -49,7 +49,8 @@ impl WallClock {
         Self { shift_ms, ..Self::default() }
     }
 
-    /// Milliseconds since 1970, from the wall clock, but at most 500 ms ahead of the median of the members' clocks.
+    /// Milliseconds since 1970, from the wall clock, but at most 500 ms ahead of the median of the members'
+    /// clocks.
     pub fn now_ms(&self) -> i64 {
         self.now_ms_at(BootTime::now())
     }
@@ -69,9 +70,10 @@ impl WallClock {
         u64::try_from(self.now_ms()).unwrap_or(0)
     }
 
-    /// The time from which a TTL that is granted now counts, in ms since 1970. It is the median of the known clocks,
-    /// including this one, so a single clock that is far ahead does not prolong the TTL. If there are two middle clocks, the
-    /// later one counts, because expiring late is the smaller harm. It is never before [`WallClock::now_ms`].
+    /// The time from which a TTL that is granted now counts, in ms since 1970. It is the median of the known
+    /// clocks, including this one, so a single clock that is far ahead does not prolong the TTL. If there are
+    /// two middle clocks, the later one counts, because expiring late is the smaller harm. It is never before
+    /// [`WallClock::now_ms`].
     pub fn ttl_start_ms(&self) -> u64 {
         u64::try_from(self.ttl_start(self.unguarded_ms(), BootTime::now())).unwrap_or(0)
     }
@@ -120,9 +122,9 @@ pub fn wall_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The limit that the others' clocks set, relative to the time since boot. This member's own reading counts as the
-/// highest. So the median of all readings is the upper middle one of the others. If there are only two readings, it is
-/// the smaller one.
+/// The limit that the others' clocks set, relative to the time since boot. This member's own reading counts
+/// as the highest. So the median of all readings is the upper middle one of the others. If there are only two
+/// readings, it is the smaller one.
 fn limit(sorted_others: &[i64]) -> i64 {
     sorted_others.get(sorted_others.len() / 2).map_or(i64::MAX, |median| median.saturating_add(AHEAD_MAX_MS))
 }

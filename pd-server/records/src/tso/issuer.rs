@@ -1,6 +1,7 @@
 //! Checks the leader's lease and allocates timestamps under a single lock.
 //!
-//! The task that has the requests takes the lock itself. A separate thread would cost each task two context switches.
+//! The task that has the requests takes the lock itself. A separate thread would cost each task two context
+//! switches.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +14,12 @@ use tokio::sync::Notify;
 use super::allocator::{Allocator, TimestampWindow};
 use super::{Timestamp, TimestampReply, WallClock};
 
-/// Interval at which the lease is checked while requests wait for it. Nothing wakes them when the lease holds again.
+/// Interval at which the lease is checked while requests wait for it. Nothing wakes them when the lease holds
+/// again.
 const RETRY: Duration = Duration::from_millis(2);
 
-/// Checks whether this member holds the lease of a term at a given time. The caller must have read the time just now.
+/// Checks whether this member holds the lease of a term at a given time. The caller must have read the time
+/// just now.
 pub(super) type LeaseCheck = Box<dyn Fn(u64, BootTime) -> bool + Send + Sync>;
 
 /// Whether this member may serve requests for timestamps.
@@ -76,8 +79,8 @@ pub struct TimestampCounters {
     pub physical_ms: AtomicU64,
     /// Earliest physical part that the current leader may allocate, in milliseconds.
     pub first_ms: AtomicU64,
-    /// Histogram of the time until a request gets its timestamps. For requests that were taken together, the time
-    /// starts when the first of them was taken.
+    /// Histogram of the time until a request gets its timestamps. For requests that were taken together, the
+    /// time starts when the first of them was taken.
     pub latency: Durations,
     /// Histogram of the number of timestamps in requests that were taken together.
     pub batches: Sizes,
@@ -113,12 +116,13 @@ impl Issuer {
         self.inner.lock().allocator.last()
     }
 
-    /// Allocates timestamps for requests that have arrived, in their order and as far as the bound allows. Returns how
-    /// many requests have a reply. That is at least one, otherwise there is an error. `taken` is when the first request
-    /// was taken.
+    /// Allocates timestamps for requests that have arrived, in their order and as far as the bound allows.
+    /// Returns how many requests have a reply. That is at least one, otherwise there is an error. `taken` is
+    /// when the first request was taken.
     ///
-    /// Rule 6: the caller has already taken all requests in `counts`. Now clock and lease are read, then numbers are
-    /// allocated, and then the caller responds. No request is admitted after the check (rule 1, item 10).
+    /// Rule 6: the caller has already taken all requests in `counts`. Now clock and lease are read, then
+    /// numbers are allocated, and then the caller responds. No request is admitted after the check (rule 1,
+    /// item 10).
     pub(super) fn issue(
         &self,
         taken: BootTime,
@@ -169,8 +173,8 @@ impl Issuer {
         }
     }
 
-    /// Resolves when more timestamps may be available, so that the caller can try again. Call this before the attempt,
-    /// so that no change is missed.
+    /// Resolves when more timestamps may be available, so that the caller can try again. Call this before the
+    /// attempt, so that no change is missed.
     pub(super) fn retry_signal(&self) -> tokio::sync::futures::Notified<'_> {
         self.retry.notified()
     }
@@ -180,8 +184,8 @@ impl Issuer {
         self.bound_wanted.notified().await;
     }
 
-    /// Sets what this member may do in a term. Once it has lost leadership in a term, further calls for this term are
-    /// ignored, because they come too late from the leader's task.
+    /// Sets what this member may do in a term. Once it has lost leadership in a term, further calls for this
+    /// term are ignored, because they come too late from the leader's task.
     pub(super) fn set_state(&self, term: u64, state: TsoState) {
         let mut inner = self.inner.lock();
         if term < inner.term || term == inner.term && inner.state == TsoState::Following {
@@ -196,8 +200,8 @@ impl Issuer {
         self.retry.notify_waiters();
     }
 
-    /// Continues timestamps above `target`, if this member still serves in `term`. The caller has raised the applied bound
-    /// above `target`.
+    /// Continues timestamps above `target`, if this member still serves in `term`. The caller has raised the
+    /// applied bound above `target`.
     pub(super) fn advance(&self, term: u64, target: Timestamp) -> bool {
         let mut inner = self.inner.lock();
         if inner.stopping || inner.term != term || !matches!(inner.state, TsoState::Serving(_)) {
@@ -217,8 +221,8 @@ impl Issuer {
         self.retry.notify_waiters();
     }
 
-    /// Wakes waiting requests once a lapsed lease holds again. Returns after [`Issuer::stop`]. Costs nothing while the
-    /// lease holds.
+    /// Wakes waiting requests once a lapsed lease holds again. Returns after [`Issuer::stop`]. Costs nothing
+    /// while the lease holds.
     pub(super) fn watch_lease(&self) {
         let mut inner = self.inner.lock();
         while !inner.stopping {

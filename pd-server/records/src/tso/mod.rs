@@ -1,9 +1,9 @@
-//! Timestamps that always increase, even across leaders. Each consists of physical milliseconds and an 18-bit logical
-//! counter.
+//! Timestamps that always increase, even across leaders. Each consists of physical milliseconds and an 18-bit
+//! logical counter.
 //!
-//! A task that has requests takes one lock. Under it, the lease is checked, and numbers are allocated in memory. They
-//! are below a bound that is applied through Raft, so no request waits for the disk. Another task raises the bound in
-//! advance.
+//! A task that has requests takes one lock. Under it, the lease is checked, and numbers are allocated in
+//! memory. They are below a bound that is applied through Raft, so no request waits for the disk. Another
+//! task raises the bound in advance.
 
 mod allocator;
 mod cap;
@@ -33,11 +33,12 @@ pub const LOGICAL_BITS: u32 = 18;
 /// The logical part is below this, and so is the count of one request.
 pub const LOGICAL_END: u32 = 1 << LOGICAL_BITS;
 
-/// Longest time for which requests wait while this member leads but may not serve yet, or while the bound is reached.
+/// Longest time for which requests wait while this member leads but may not serve yet, or while the bound is
+/// reached.
 pub const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// A timestamp. In a reply, it is the highest of `count` timestamps. The others are directly below it, in the same
-/// millisecond.
+/// A timestamp. In a reply, it is the highest of `count` timestamps. The others are directly below it, in the
+/// same millisecond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timestamp {
     /// Milliseconds since 1970.
@@ -73,8 +74,8 @@ pub struct TsoHandle {
     issuer: Arc<Issuer>,
 }
 
-/// The thread that watches a lapsed lease for waiting requests. Dropping this value rejects all requests and waits for
-/// the thread.
+/// The thread that watches a lapsed lease for waiting requests. Dropping this value rejects all requests and
+/// waits for the thread.
 pub struct TsoThread {
     issuer: Arc<Issuer>,
     thread: Option<JoinHandle<()>>,
@@ -96,15 +97,17 @@ impl TsoHandle {
         replies.pop().ok_or(TsoError::Count(count))
     }
 
-    /// Serves requests that were taken together, the first of them at `taken`. Appends the replies in the order of the
-    /// requests, and returns their number. It is at least 1. It is lower than the number of requests if the bound is
-    /// reached or a later count is wrong. The caller must then call again for the rest.
+    /// Serves requests that were taken together, the first of them at `taken`. Appends the replies in the
+    /// order of the requests, and returns their number. It is at least 1. It is lower than the number of
+    /// requests if the bound is reached or a later count is wrong. The caller must then call again for the
+    /// rest.
     ///
-    /// While this member leads and may not serve yet, the call waits up to [`HOLD_MAX`]. If the call is dropped, only
-    /// timestamps are lost.
+    /// While this member leads and may not serve yet, the call waits up to [`HOLD_MAX`]. If the call is
+    /// dropped, only timestamps are lost.
     ///
     /// # Errors
-    /// [`TsoError::Count`] if the first count is wrong. Otherwise, the reason why this member allocates no timestamps.
+    /// [`TsoError::Count`] if the first count is wrong. Otherwise, the reason why this member allocates no
+    /// timestamps.
     pub async fn serve(
         &self,
         taken: BootTime,

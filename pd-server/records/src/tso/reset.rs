@@ -7,8 +7,8 @@ use pd_kv::state::{KvError, Writer};
 
 use super::{LOGICAL_BITS, Timestamp, TsoError, TsoHandle};
 
-/// How far requests may move timestamps ahead of the clock, whatever the settings say and however many are sent. Timestamps
-/// can never go back, so a mistyped number would stay.
+/// How far requests may move timestamps ahead of the clock, whatever the settings say and however many are
+/// sent. Timestamps can never go back, so a mistyped number would stay.
 const FORCED_GAP_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// A request to continue timestamps above `target`.
@@ -57,8 +57,8 @@ impl TimestampReset {
 }
 
 impl TsoHandle {
-    /// Moves timestamps above the target of `reset`. The replicated bound comes first (rule 6), so that a later leader
-    /// starts above the target, too.
+    /// Moves timestamps above the target of `reset`. The replicated bound comes first (rule 6), so that a
+    /// later leader starts above the target, too.
     pub async fn reset(&self, writer: &Writer, keys: &Keys, reset: TimestampReset) -> Result<(), ResetError> {
         let newest = self.request(1).await?.timestamp;
         if !reset.check(newest, self.issuer.clock.now_ms())? {
@@ -96,7 +96,8 @@ mod tests {
         let hour_ms = 3_600_000;
         let after = |ms| Timestamp { physical_ms: now.physical_ms + ms, ..now };
         let check = |target, forced| {
-            TimestampReset { target, gap_max: Duration::from_secs(24 * 3_600), forced }.check(now, now.physical_ms)
+            TimestampReset { target, gap_max: Duration::from_secs(24 * 3_600), forced }
+                .check(now, now.physical_ms)
         };
         for behind in [now, after(-1), Timestamp::default()] {
             assert_eq!((check(behind, false), check(behind, true)), (Err(ResetError::Behind), Ok(false)));

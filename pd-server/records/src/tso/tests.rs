@@ -27,7 +27,8 @@ fn window(length_ms: i64) -> TsoState {
     TsoState::Serving(TimestampWindow { term: 1, start_ms, bound_ms: start_ms + length_ms })
 }
 
-/// All replies to requests that were taken together. After an error, also returns the number of replies before it.
+/// All replies to requests that were taken together. After an error, also returns the number of replies
+/// before it.
 async fn all(tso: &TsoHandle, counts: &[u32]) -> Result<Vec<TimestampReply>, (usize, TsoError)> {
     let mut replies = Vec::new();
     while replies.len() < counts.len() {
@@ -176,7 +177,7 @@ async fn counts_that_no_millisecond_holds_are_rejected() {
         assert_eq!(bench.tso.request(count).await, Err(TsoError::Count(count)));
     }
     let refused = all(&bench.tso, &[2, 3, 0, 4]).await;
-    assert_eq!(refused, Err((2, TsoError::Count(0))), "those before are answered");
+    assert_eq!(refused, Err((2, TsoError::Count(0))), "those before are served");
     assert_eq!(TsoError::Count(0).to_string(), "tso count must be between 1 and 262143, not 0");
 }
 

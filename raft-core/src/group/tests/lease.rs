@@ -1,5 +1,5 @@
-//! Rule 1: what a follower does not do while its leader may trust the lease that it has granted. Rule 2: what a leader
-//! does that gets no lease.
+//! Rule 1: what a follower does not do while its leader may trust the lease that it has granted. Rule 2: what
+//! a leader does that gets no lease.
 
 use proto::eraftpb::{ConfState, Message, MessageType};
 use proto::raftcore::Envelope;
@@ -8,8 +8,8 @@ use super::Rig;
 use super::membership::removal;
 use crate::{GroupConfig, Mark, Role};
 
-/// Member 2 leads in term 5 and holds a lease that member 1 has granted. Member 1 then receives a response of a higher
-/// term, left over from an election. If it forgot its leader, it would vote for the next candidate.
+/// Member 2 leads in term 5 and holds a lease that member 1 has granted. Member 1 then receives a response of
+/// a higher term, left over from an election. If it forgot its leader, it would vote for the next candidate.
 #[test]
 fn rule_1_a_follower_keeps_its_leader_when_a_response_has_a_higher_term() {
     for kind in [
@@ -68,8 +68,8 @@ fn rule_1_the_only_voter_left_waits_after_a_restart_too_unless_it_voted_for_itse
     assert_eq!(rig.group.role(), Role::Leader, "it led before the restart, so it has granted nothing");
 }
 
-/// Member 1 leads a group with a lease. At each tick, member 2 responds to a message that is `age_ms(tick)` old. Returns
-/// the tick at which the leader steps down.
+/// Member 1 leads a group with a lease. At each tick, member 2 responds to a message that is `age_ms(tick)`
+/// old. Returns the tick at which the leader steps down.
 fn leads_until(voters: &[u64], age_ms: impl Fn(u64) -> u64) -> Option<u64> {
     let mut rig = Rig::new(voters, GroupConfig::pd(1));
     while rig.group.role() == Role::Follower {

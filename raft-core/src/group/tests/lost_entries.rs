@@ -38,7 +38,8 @@ fn rule_3_a_member_that_rejects_what_it_has_acknowledged_counts_for_nothing() {
     assert_eq!(rig.group.raw.raft.raft_log.committed, 2);
 }
 
-/// Member 1 of three has lost entries, and the log has recorded that. It never had more than the start of the log.
+/// Member 1 of three has lost entries, and the log has recorded that. It never had more than the start of the
+/// log.
 fn silent_member() -> Rig {
     let mut rig = Rig::new(&[1, 2, 3], GroupConfig::region(1));
     rig.receive(MessageType::MsgHeartbeat, 2, 5, Message { commit: 9, ..Message::default() });
@@ -72,8 +73,8 @@ fn a_member_that_has_lost_entries_votes_only_without_the_lost_majority() {
         rig.settle();
     }
     assert!(!rig.on_disk().lost);
-    let answer = rig.on_disk_at(MessageType::MsgRequestPreVoteResponse).unwrap();
-    assert!(!answer.lost, "the record is withdrawn before the member answers");
+    let response = rig.on_disk_at(MessageType::MsgRequestPreVoteResponse).unwrap();
+    assert!(!response.lost, "the record is withdrawn before the member responds");
 }
 
 /// Unsafe recovery names the member itself then, because an empty list has another meaning.

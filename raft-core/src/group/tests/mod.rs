@@ -1,5 +1,5 @@
-//! Tests of a whole group member with a real log. There are no other members. Each test sends their messages, and
-//! checks what the member sends and what is on its disk at that moment.
+//! Tests of a whole group member with a real log. There are no other members. Each test sends their messages,
+//! and checks what the member sends and what is on its disk at that moment.
 //!
 //! Each module has the tests of one duty.
 
@@ -104,7 +104,8 @@ impl Rig {
         Self { env, group, recorder, jobs, _files: file_jobs, _dir: dir }
     }
 
-    /// Member 1 of three leads in term 2. Member 2 has acknowledged all entries. The election timeout is 50 ticks.
+    /// Member 1 of three leads in term 2. Member 2 has acknowledged all entries. The election timeout is 50
+    /// ticks.
     fn leader() -> Self {
         Self::leader_of(&[1, 2, 3])
     }
@@ -122,7 +123,8 @@ impl Rig {
         rig
     }
 
-    /// Member 1 follows member 2 in term 5. The apply thread has received entries 2 to 4 and has not applied them yet.
+    /// Member 1 follows member 2 in term 5. The apply thread has received entries 2 to 4 and has not applied
+    /// them yet.
     fn busy_follower(voters: &[u64], config: GroupConfig) -> Self {
         let mut rig = Self::new(voters, config);
         let entries = (2..5).map(|index| WireEntry { term: 5, index, ..WireEntry::default() }).collect();

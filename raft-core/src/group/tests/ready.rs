@@ -30,7 +30,7 @@ fn a_followers_entries_are_on_disk_before_it_acknowledges_them() {
 }
 
 #[test]
-fn a_follower_acknowledges_a_commit_only_if_the_leader_lacks_its_last_answer() {
+fn a_follower_acknowledges_a_commit_only_if_the_leader_lacks_its_last_response() {
     let mut rig = Rig::new(&[1, 2, 3], GroupConfig::pd(1));
     let entries = vec![Entry { term: 5, index: 2, ..Entry::default() }];
     rig.receive(
@@ -40,7 +40,7 @@ fn a_follower_acknowledges_a_commit_only_if_the_leader_lacks_its_last_answer() {
         Message { log_term: 1, index: 1, entries, ..Message::default() },
     );
     rig.settle();
-    for (counts_on, answers) in [(2, 0), (1, 1)] {
+    for (counts_on, responses) in [(2, 0), (1, 1)] {
         let before = rig.sent_kinds().len();
         let msg_type = MessageType::MsgAppend.into();
         let commit = Message {
@@ -55,7 +55,7 @@ fn a_follower_acknowledges_a_commit_only_if_the_leader_lacks_its_last_answer() {
         };
         rig.receive_envelope(commit, Envelope { counts_on, ..Envelope::default() }, None);
         rig.settle();
-        assert_eq!((rig.applied(), rig.sent_kinds().len() - before), (2, answers));
+        assert_eq!((rig.applied(), rig.sent_kinds().len() - before), (2, responses));
     }
 }
 
@@ -93,8 +93,8 @@ fn commits_on_disk(rig: &Rig, count: usize) -> Vec<u64> {
     rig.recorder.sent.lock()[count..].iter().map(|(_, found)| found.hard_state.commit).collect()
 }
 
-/// Without the sync, a power cut could bring the leader back under the old membership. It would then need the vote of a
-/// member that was removed.
+/// Without the sync, a power cut could bring the leader back under the old membership. It would then need the
+/// vote of a member that was removed.
 #[test]
 fn the_commit_of_a_membership_change_is_synced_before_it_is_announced() {
     let mut rig = Rig::leader_of(&[1, 2]);

@@ -28,8 +28,8 @@ fn made(rig: &Rig) -> MadeSnapshot {
     MadeSnapshot { metadata, descriptor: SnapshotDescriptor::default(), file, made_at: rig.env.now }
 }
 
-/// Such a snapshot may come from a destroyed group with the same ID. Its writer may have continued while the data was
-/// removed.
+/// Such a snapshot may come from a destroyed group with the same ID. Its writer may have continued while the
+/// data was removed.
 #[test]
 fn a_group_refuses_a_snapshot_that_it_has_not_requested() {
     let mut rig = Rig::leader();

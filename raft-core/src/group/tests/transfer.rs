@@ -64,8 +64,8 @@ fn rule_11_a_member_gets_leadership_only_after_a_response_to_a_message_sent_sinc
 }
 
 /// The space of a full disk. A write waits there for room until the space is closed.
-fn full_disk(folder: &Path) -> Arc<Space> {
-    let space = Space::watch(folder).unwrap();
+fn full_disk(directory: &Path) -> Arc<Space> {
+    let space = Space::watch(directory).unwrap();
     let ((tried, tries), waiting) = (channel(), space.clone());
     std::thread::spawn(move || {
         waiting.write(Path::new("file"), || {
@@ -79,7 +79,8 @@ fn full_disk(folder: &Path) -> Arc<Space> {
     space
 }
 
-/// The state machine of such a leader may already wait for room. Its heartbeats still keep the others from an election.
+/// The state machine of such a leader may already wait for room. Its heartbeats still keep the others from an
+/// election.
 #[test]
 fn a_leader_with_a_full_disk_transfers_leadership_to_a_voter_with_room() {
     let mut rig = Rig::leader();

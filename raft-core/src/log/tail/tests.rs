@@ -13,8 +13,8 @@ fn open(dir: &Path) -> Result<Log> {
     Log::open(dir, &Arc::default(), Arc::new(Counters::default()))
 }
 
-/// A log of entries 1 to [`LAST`], with one record each. The last one is several sectors long. Returns the log's file
-/// and its number.
+/// A log of entries 1 to [`LAST`], with one record each. The last one is several sectors long. Returns the
+/// log's file and its number.
 fn filled(dir: &Path) -> (PathBuf, u64) {
     let log = open(dir).unwrap();
     let mut batch = WriteBatch::default();

@@ -1,4 +1,5 @@
-//! The transport of the tests. It delivers within the process, and tests can cut, watch and filter the messages.
+//! The transport of the tests. It delivers within the process, and tests can cut, watch and filter the
+//! messages.
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -53,7 +54,8 @@ impl Wire {
         self.cuts.lock().clear();
     }
 
-    /// Shows each message to the watcher before it is delivered. If the watcher returns false, the message is lost.
+    /// Shows each message to the watcher before it is delivered. If the watcher returns false, the message is
+    /// lost.
     pub fn watch(&self, watcher: impl FnMut(&Envelope) -> bool + Send + 'static) {
         *self.watcher.lock() = Some(Box::new(watcher));
     }

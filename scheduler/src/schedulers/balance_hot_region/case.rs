@@ -1,8 +1,9 @@
-//! A store whose load is uneven, and the changes that could even it out. The cheapest come first: leader transfers and
-//! exchanges, then splits, and then moves of replicas.
+//! A store whose load is uneven, and the changes that could even it out. The cheapest come first: leader
+//! transfers and exchanges, then splits, and then moves of replicas.
 //!
-//! A case opens only when the store is further from its share than noise explains, and stays open until the store is even. A
-//! change must lower the strain of its two stores by more than their noise, so no later change undoes it.
+//! A case opens only when the store is further from its share than noise explains, and stays open until the
+//! store is even. A change must lower the strain of its two stores by more than their noise, so no later
+//! change undoes it.
 
 use std::collections::BTreeMap;
 
@@ -24,24 +25,27 @@ const OPENING_MARGIN: f64 = 0.03;
 const COPY_MARGIN: f64 = 0.05;
 /// A store with one report needs to be this much further outside. The margin shrinks with each report.
 const FIRST_REPORT_MARGIN: f64 = 0.3;
-/// The levels of two stores must differ by this part of the higher one plus their noise, and by the second number plus half
-/// their noise more than a change shifts.
+/// The levels of two stores must differ by this part of the higher one plus their noise, and by the second
+/// number plus half their noise more than a change shifts.
 const GAP_PART_MIN: f64 = 0.04;
 const GAIN_MIN: f64 = 0.025;
-/// A replica with less than this part of a store's share does little for its copy. It moves only for a store that is still
-/// off by the second number once all Regions have reported their load, which takes this long in ms.
+/// A replica with less than this part of a store's share does little for its copy. It moves only for a store
+/// that is still off by the second number once all Regions have reported their load, which takes this long in
+/// ms.
 const SMALL_PART: f64 = 0.01;
 const SMALL_COPY_MARGIN: f64 = 0.1;
 const SMALL_PATIENCE_MS: u64 = 70_000;
-/// Moving a leader's replica also interrupts its clients, so it has to gain this many times as much as that of a follower.
+/// Moving a leader's replica also interrupts its clients, so it has to gain this many times as much as that
+/// of a follower.
 const LEADER_MOVE_FACTOR: f64 = 1.5;
-/// Replicas move only for an imbalance that has lasted this long, and for reads only if no transfer has helped for as long,
-/// unless their target needs more data anyway. In ms.
+/// Replicas move only for an imbalance that has lasted this long, and for reads only if no transfer has
+/// helped for as long, unless their target needs more data anyway. In ms.
 const PATIENCE_MS: u64 = 20_000;
-/// A case stays open for this time in ms after its last change, in which reports confirm the effect. After that, it stays open
-/// only if it could also open again.
+/// A case stays open for this time in ms after its last change, in which reports confirm the effect. After
+/// that, it stays open only if it could also open again.
 const STALLED_MS: u64 = 60_000;
-/// The choices are searched again after this time in ms. The pause doubles while nothing helps, up to `STALLED_MS`.
+/// The choices are searched again after this time in ms. The pause doubles while nothing helps, up to
+/// `STALLED_MS`.
 const SEARCH_MS: u64 = 5_000;
 /// Choices that are checked against the rules and the stores for one change.
 const CHECKS_MAX: usize = 128;
@@ -138,8 +142,8 @@ impl Case {
         Some(Case { sides, urgency, ..case })
     }
 
-    /// A store has given or taken load for a case with these sides. It passes on what that makes uneven, because it could
-    /// otherwise end just short of a case of its own.
+    /// A store has given or taken load for a case with these sides. It passes on what that makes uneven,
+    /// because it could otherwise end just short of a case of its own.
     pub fn involve(cases: &mut BTreeMap<StoreId, Case>, store: StoreId, cause: Sides, now: Time) {
         let case = cases.entry(store).or_insert_with(|| Case::new(store, now));
         // A store that takes load because it is idle itself stays a taker.
@@ -174,7 +178,8 @@ impl Case {
         self.search_at = Time(0);
     }
 
-    /// Searches the choices again if that is due and the budget of Regions allows it. Returns false if the case has to wait.
+    /// Searches the choices again if that is due and the budget of Regions allows it. Returns false if the
+    /// case has to wait.
     pub fn search(&mut self, cluster: &Cluster, budget: &mut usize, now: Time) -> bool {
         if now < self.search_at || *budget == 0 {
             return !self.choices.is_empty();
@@ -299,7 +304,8 @@ impl Case {
             Some(side == is_busy && off > margin && (helps || change.action == HotAction::Split))
         };
         let measure = (0..MEASURES).find(|m| serves(*m) == Some(true) && !choice.upsets_counts(cluster))?;
-        // The queries that write follow the leader. A copy for their sake must not overload its store with the written data.
+        // The queries that write follow the leader. A copy for their sake must not overload its store with
+        // the written data.
         let overloads = |m: usize| {
             is_replicated(m)
                 && taker
@@ -355,7 +361,8 @@ impl Obstacles {
                 Some(until) => Refusal::Resting { region: change.region, left_ms: until.ms_since(now) },
                 None => match change.start(control, targets, now) {
                     Ok(()) => {
-                        // If this half cannot start, the other store becomes uneven, and its own case sees to that.
+                        // If this half cannot start, the other store becomes uneven, and its own case sees to
+                        // that.
                         let may_start = |_: &HotChange| control.may_start(OperatorKind::HotRegion).is_ok();
                         let _ = in_return.filter(may_start).map(|back| back.start(control, targets, now));
                         return Some(*change);
@@ -410,7 +417,8 @@ impl Obstacles {
     }
 }
 
-/// Whether a store with this level is busier than its share, and how far it is outside the even levels. Negative inside.
+/// Whether a store with this level is busier than its share, and how far it is outside the even levels.
+/// Negative inside.
 fn excess(cluster: &Cluster, level: f64) -> (bool, f64) {
     let even = cluster.config.scheduler_settings.hot_balance.even_level();
     if level > 1.0 { (true, level - even) } else { (false, 1.0 / even - level) }

@@ -38,8 +38,8 @@ impl HotChange {
         self.action == HotAction::MoveReplica
     }
 
-    /// Starts the operator. The error says why the change is not possible now. Limits, for which it only has to wait, are
-    /// checked last.
+    /// Starts the operator. The error says why the change is not possible now. Limits, for which it only has
+    /// to wait, are checked last.
     pub fn start(
         &self,
         control: &mut OperatorController,
@@ -153,7 +153,8 @@ impl HotChange {
             return Err(Refusal::HoldsReplica(self.to));
         }
         check_move(cluster, view, self.from, self.to, now)?;
-        // The change counts on the whole load of the replica, so no other replica may take over the leadership.
+        // The change counts on the whole load of the replica, so no other replica may take over the
+        // leadership.
         if view.leader.id == old.id {
             let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
             may_lead_hot(cluster, store, now)?;

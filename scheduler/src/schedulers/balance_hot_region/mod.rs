@@ -1,6 +1,6 @@
-//! Balances the load of reads and writes. A store that is busier or idler than its share gets a [`Case`], which starts the
-//! best change that is possible now, until the store is even. Running operators already count for the load of their stores, so
-//! no change waits for the effect of another one.
+//! Balances the load of reads and writes. A store that is busier or idler than its share gets a [`Case`],
+//! which starts the best change that is possible now, until the store is even. Running operators already
+//! count for the load of their stores, so no change waits for the effect of another one.
 
 mod case;
 mod change;
@@ -38,7 +38,8 @@ pub(super) struct BalanceHotRegion {
 }
 
 impl BalanceHotRegion {
-    /// Brings the shares of all stores up to date. Other decisions use them too, so this does not depend on the scheduler.
+    /// Brings the shares of all stores up to date. Other decisions use them too, so this does not depend on
+    /// the scheduler.
     pub fn evaluate(&mut self, cluster: &mut Cluster, now: Time, targets: &Targets) {
         if now < self.evaluate_at {
             return;
@@ -51,7 +52,8 @@ impl BalanceHotRegion {
         self.cases = cluster.shares.iter().filter_map(case).collect();
     }
 
-    /// Searches changes for the stores that are due, and starts them. Returns true if a replica has begun to move.
+    /// Searches changes for the stores that are due, and starts them. Returns true if a replica has begun to
+    /// move.
     pub fn run(&mut self, control: &mut OperatorController, now: Time, targets: &Targets) -> bool {
         self.active.clear();
         self.reserved.clear();
@@ -72,7 +74,8 @@ impl BalanceHotRegion {
         self.start_changes(control, now, targets)
     }
 
-    /// Lets the cases take turns in starting a change, within the limits. Returns true if a replica has begun to move.
+    /// Lets the cases take turns in starting a change, within the limits. Returns true if a replica has begun
+    /// to move.
     pub fn start_changes(&mut self, control: &mut OperatorController, now: Time, targets: &Targets) -> bool {
         let mut has_moved = false;
         while !self.active.is_empty()
@@ -129,7 +132,8 @@ impl BalanceHotRegion {
 fn check_runs(control: &OperatorController, now: Time) -> Result<(), Refusal> {
     let cluster = &control.cluster;
     cluster.check_scheduler(SchedulerName::BalanceHotRegion, now)?;
-    // A user who names the stores of hot Regions does not want them spread, even while that scheduler is paused.
+    // A user who names the stores of hot Regions does not want them spread, even while that scheduler is
+    // paused.
     if cluster.config.schedulers.contains(&SchedulerName::GrantHotRegion) {
         return Err(Refusal::BadRequest("grant-hot-region-scheduler places the hot regions".into()));
     }

@@ -1,5 +1,5 @@
-//! Finds the changes that could take load off a busy store, or bring load to an idle one. Hot Regions are all looked at, and of
-//! the others a sample, so many lukewarm Regions count as much as a few hot ones.
+//! Finds the changes that could take load off a busy store, or bring load to an idle one. Hot Regions are all
+//! looked at, and of the others a sample, so many lukewarm Regions count as much as a few hot ones.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,12 @@ use crate::model::{Load, LoadKind, StoreId};
 
 /// The busiest Regions of a store that are considered in each role.
 const REGIONS_MAX: usize = 64;
-/// The stores with which a store may exchange replicas: the idlest for a busy one, and the busiest for an idle one.
+/// The stores with which a store may exchange replicas: the idlest for a busy one, and the busiest for an
+/// idle one.
 const TAKERS_MAX: usize = 8;
 const GIVERS_MAX: usize = 4;
-/// The busiest transfers of a store for which one in return is searched, and the Regions that are tried for it.
+/// The busiest transfers of a store for which one in return is searched, and the Regions that are tried for
+/// it.
 const EXCHANGES_MAX: usize = 16;
 const RETURNS_MAX: usize = 8;
 /// Lukewarm Regions stop moving this far before the balance of leaders would bring them back.
@@ -103,7 +105,8 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Adds the moves of a store's busiest replicas to the takers. With `is_own`, also their transfers and splits.
+    /// Adds the moves of a store's busiest replicas to the takers. With `is_own`, also their transfers and
+    /// splits.
     fn give(&mut self, from: StoreId, takers: &[StoreId], measures: &[usize], is_own: bool) {
         let cluster = self.cluster;
         for role in [ListRole::Leader, ListRole::Follower, ListRole::Learner] {
@@ -127,7 +130,8 @@ impl Search<'_> {
     /// Pairs the first transfers away from the store with transfers of idler Regions back to it.
     fn add_exchanges(&mut self, store: StoreId, measures: &[usize]) {
         let cluster = self.cluster;
-        // The Region in return makes up for the measures that are even already, so it may be busy in any measure.
+        // The Region in return makes up for the measures that are even already, so it may be busy in any
+        // measure.
         let followed =
             self.busiest(store, ListRole::Follower, &Vec::from_iter(0..MEASURES), Footprint::leader);
         let with_load = |(slot, footprint): (Slot, Footprint)| {
@@ -153,7 +157,8 @@ impl Search<'_> {
         self.choices.append(&mut exchanges);
     }
 
-    /// The Regions of a store in a role that have a notable load in these measures on the store that `giver` names.
+    /// The Regions of a store in a role that have a notable load in these measures on the store that `giver`
+    /// names.
     fn busiest(
         &mut self,
         store: StoreId,
@@ -225,8 +230,9 @@ impl Search<'_> {
         self.choices.push(Choice { change, in_return: None, load, notable, moves_leader, is_lukewarm });
     }
 
-    /// Raises the load of a dominant Region to its part of the store's own figure, which is a mean over another time. While
-    /// its load wavers, the Region would otherwise seem to leave some behind, and move on and on without relieving anyone.
+    /// Raises the load of a dominant Region to its part of the store's own figure, which is a mean over
+    /// another time. While its load wavers, the Region would otherwise seem to leave some behind, and move on
+    /// and on without relieving anyone.
     fn in_proportion(&mut self, store: StoreId, load: Measures) -> Measures {
         let total = self.cluster.heat.gauge(store).map(Gauge::load).unwrap_or_default();
         Measures::from_fn(|m| {

@@ -22,7 +22,8 @@ pub enum MergeObstacle {
         Lasting(*interval_ms)
     )]
     NewLeader { interval_ms: u64 },
-    /// The Region is one of the pair, or lies beside it. One part of a split keeps its ID, so it is not recognized as new.
+    /// The Region is one of the pair, or lies beside it. One part of a split keeps its ID, so it is not
+    /// recognized as new.
     #[error(
         "region {region} may come from a split in the last {}, so it and its neighbours wait (split-merge-interval)",
         Lasting(*interval_ms)
@@ -49,7 +50,8 @@ pub enum MergeObstacle {
 }
 
 impl MergeRegions {
-    /// Why a small Region merges with none of its neighbours. Empty when it can merge, is not small or has no neighbour.
+    /// Why a small Region merges with none of its neighbours. Empty when it can merge, is not small or has no
+    /// neighbour.
     pub fn obstacles(&self, control: &OperatorController, now: Time, region: RegionId) -> Vec<MergeObstacle> {
         let cluster = &control.cluster;
         let Some(slot) = cluster.index.find(region) else { return Vec::new() };

@@ -3,7 +3,8 @@
 use super::*;
 use crate::model::StoreLabel;
 
-/// 18 stores: three zones with three racks of two stores each. Store 1 is in the first zone, store 2 in the second, and so on.
+/// 18 stores: three zones with three racks of two stores each. Store 1 is in the first zone, store 2 in the
+/// second, and so on.
 fn labelled(location_labels: &[&str], stores_of_region: impl Fn(u64) -> [u64; 3]) -> Scene {
     let location_labels = location_labels.iter().map(|label| (*label).to_owned()).collect();
     let mut scene = Scene::with(18, 6, Config { location_labels, ..Config::default() });

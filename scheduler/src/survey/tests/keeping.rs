@@ -123,8 +123,8 @@ fn a_cluster_that_lost_everything_is_kept_in_a_few_bytes_a_region() {
     assert!(bytes < 5000 * 20, "{bytes} bytes");
 }
 
-/// A random event: a Region appears with a new range, perhaps with peers that are down or pending, or a store stops or
-/// starts to send heartbeats.
+/// A random event: a Region appears with a new range, perhaps with peers that are down or pending, or a store
+/// stops or starts to send heartbeats.
 fn event() -> impl Strategy<Value = (u64, u64, u64, Vec<u64>, u8, u8)> {
     let stores = proptest::sample::subsequence(vec![1, 2, 3, 4, 5_u64], 1..=4);
     (1_u64..400, 0_u64..999, 1_u64..30, stores, 0_u8..8, 0_u8..12)

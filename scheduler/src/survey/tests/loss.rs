@@ -3,7 +3,8 @@
 use super::*;
 use crate::model::{DownPeer, PeerRole, RegionId};
 
-/// Returns the number of Regions on the store, and how many of them are lost, on one replica, or without a majority.
+/// Returns the number of Regions on the store, and how many of them are lost, on one replica, or without a
+/// majority.
 fn counts(scene: &mut Scene, store: u64) -> (u64, u64, u64, u64) {
     scene.health();
     let loss = scene.survey.loss_of(&[StoreId(store)]);
@@ -69,7 +70,8 @@ fn both_halves_of_a_joint_change_need_a_majority() {
     scene.reports = vec![joint];
     scene.beat_regions();
     scene.health();
-    // Store 3 is silent. The old half has the stores 1, 2 and 3, so neither 1 nor 2 may be lost. Store 4 may be lost.
+    // Store 3 is silent. The old half has the stores 1, 2 and 3, so neither 1 nor 2 may be lost. Store 4 may
+    // be lost.
     scene.stores.retain(|s| *s != 3);
     scene.pass(40);
     assert_eq!(counts(&mut scene, 1).3, 1);

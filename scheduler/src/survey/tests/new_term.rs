@@ -1,5 +1,5 @@
-//! Findings before and after a change of the PD leader. The new leader reports the same problems as soon as it knows
-//! them, and no false ones.
+//! Findings before and after a change of the PD leader. The new leader reports the same problems as soon as
+//! it knows them, and no false ones.
 
 use super::*;
 use crate::model::{DownPeer, Peer, PeerId, StoreHealth};
@@ -12,7 +12,8 @@ fn old_term(stores: u64, regions: u64) -> Scene {
     Scene::begun(ERA, stores, regions, Config::default())
 }
 
-/// A new planner for the same cluster. `on_record` has the recorded time of the last heartbeat for each store.
+/// A new planner for the same cluster. `on_record` has the recorded time of the last heartbeat for each
+/// store.
 fn new_term(scene: &Scene, on_record: &[(u64, Time)]) -> Scene {
     let mut planner = Planner::new(Config::default(), 7, scene.now);
     for (id, heard) in on_record {
@@ -59,8 +60,8 @@ fn a_dead_store_is_the_same_one_cause_before_and_after() {
 
     let mut fresh = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
     assert_eq!(reported(&mut fresh), [], "no heartbeat has arrived yet");
-    // First half of the Regions report, then all. From the start, the cause is the dead store and not an unreachable
-    // peer.
+    // First half of the Regions report, then all. From the start, the cause is the dead store and not an
+    // unreachable peer.
     fresh.planner.handle_region_heartbeats(fresh.now, &scene.reports[..30]);
     assert_eq!(reported(&mut fresh), [short(2, StoreProblem::Disconnected, 30)]);
     for _ in 0..9 {
@@ -106,7 +107,8 @@ fn a_store_that_is_down_stays_down() {
         assert_eq!(reported(&mut fresh), [short(2, StoreProblem::Down, 5)]);
         fresh.pass(10);
     }
-    // Its replicas are replaced as soon as the store has had time to send a heartbeat, not after another 30 min.
+    // Its replicas are replaced as soon as the store has had time to send a heartbeat, not after another 30
+    // min.
     let health =
         |scene: &Scene| scene.planner.store_summary(scene.now, StoreId(2)).map(|summary| summary.health);
     assert_eq!(health(&fresh), Some(StoreHealth::DownOnRecord));
@@ -234,7 +236,8 @@ fn the_share_of_reported_regions_grows_to_all_and_never_falls() {
     says(&mut fresh.planner, 1, 120);
     let before = permille(&mut fresh);
     says(&mut fresh.planner, 2, 120);
-    // 40 of 120 Regions are known on three stores. The fourth store is assumed to have the average of the others.
+    // 40 of 120 Regions are known on three stores. The fourth store is assumed to have the average of the
+    // others.
     assert_eq!(permille(&mut fresh), before.max(375));
     fresh.planner.handle_region_heartbeats(fresh.now, &scene.reports[..100]);
     let before = permille(&mut fresh);
@@ -286,7 +289,8 @@ fn a_group_that_begins_has_lost_nothing() {
 #[test]
 fn a_store_on_record_that_does_not_speak_is_reported_after_two_heartbeats() {
     let mut scene = old_term(4, 20);
-    // Store 4 has no leaders, and no leader reports its peers as down. Only its missing heartbeats show the problem.
+    // Store 4 has no leaders, and no leader reports its peers as down. Only its missing heartbeats show the
+    // problem.
     scene.stores = vec![1, 2, 3];
     let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
     put_store(&mut fresh.planner, 5, NodeState::Serving, fresh.now);

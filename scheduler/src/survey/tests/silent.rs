@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Lets one minute pass. All stores send heartbeats, and so do all Regions except `silent`. The survey is refreshed as
-/// often as on the leader.
+/// Lets one minute pass. All stores send heartbeats, and so do all Regions except `silent`. The survey is
+/// refreshed as often as on the leader.
 fn minute(scene: &mut Scene, silent: usize) -> Vec<Finding> {
     for _ in 0..6 {
         scene.pass(10);

@@ -139,7 +139,8 @@ fn repairs_that_people_let_wait_are_reported_before_one_is_needed() {
     scene.planner.pause_checker(scene.now, CheckerName::Rule, 60_000);
     let found = scene.only();
     assert_eq!(found.kind, FindingKind::RepairsPaused { left_ms: 60_000 });
-    // The pause is also reported when a drain waits for repairs, because the finding about the drain may be muted.
+    // The pause is also reported when a drain waits for repairs, because the finding about the drain may be
+    // muted.
     put_store(&mut scene.planner, 3, NodeState::Removing, scene.now);
     let kinds: Vec<FindingKind> = scene.health().findings.iter().map(|found| found.kind).collect();
     assert!(matches!(kinds[..], [FindingKind::DrainBlocked, FindingKind::RepairsPaused { .. }]), "{kinds:?}");

@@ -145,7 +145,8 @@ fn a_store_that_crashes_every_minute_loses_its_leaders_only_twice() {
     check(scenario, |it, _| it.elections <= 300 && it.replicas == 0);
 }
 
-/// A zone has one replica of each Region, so a leadership can reach a new store only together with its replica.
+/// A zone has one replica of each Region, so a leadership can reach a new store only together with its
+/// replica.
 #[test]
 fn new_stores_get_leaders_that_rules_bind_to_their_zone() {
     let scenario = |mut layout: Layout| {

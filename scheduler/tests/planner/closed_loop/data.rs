@@ -45,7 +45,8 @@ fn a_disk_is_relieved_if_its_data_compresses_badly() {
     check(scenario, |it, _| it.disk_peak > 0.9 && it.disk_end <= 0.82 && it.replicas <= 105);
 }
 
-/// A rule fills three stores with one table, so the other one cannot be spread over them without making the sizes uneven.
+/// A rule fills three stores with one table, so the other one cannot be spread over them without making the
+/// sizes uneven.
 #[test]
 fn a_table_that_cannot_be_spread_stays_where_it_is() {
     let scenario = |mut layout: Layout| {
@@ -68,8 +69,8 @@ fn a_table_that_cannot_be_spread_stays_where_it_is() {
     check(scenario, |it, _| it.replicas == 0 && it.transfers == 0);
 }
 
-/// The first store follows almost only Regions of one table, so it can lead its share of all Regions only if it leads too many
-/// of that table.
+/// The first store follows almost only Regions of one table, so it can lead its share of all Regions only if
+/// it leads too many of that table.
 #[test]
 fn leaders_that_cannot_be_spread_come_to_rest() {
     let scenario = |mut layout: Layout| {

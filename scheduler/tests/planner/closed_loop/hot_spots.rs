@@ -140,7 +140,8 @@ fn a_store_with_twice_the_leader_weight_gets_twice_the_reads() {
     check(scenario, |it, _| it.read.peak <= EVEN);
 }
 
-/// Replicas with many writes move to stores that need 5 min for a snapshot. Meanwhile, reads pile up on another store.
+/// Replicas with many writes move to stores that need 5 min for a snapshot. Meanwhile, reads pile up on
+/// another store.
 #[test]
 fn a_slow_snapshot_does_not_delay_the_balance_of_reads() {
     let scenario = |mut layout: Layout| {

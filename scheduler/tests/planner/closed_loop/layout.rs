@@ -45,7 +45,8 @@ pub fn table_key(table: u64, row: Option<u64>) -> Bytes {
     raw.chunks(8).flat_map(group).collect()
 }
 
-/// Adds stores with disks of 2 TiB, in turn to three zones if the cluster has location labels. Returns their IDs.
+/// Adds stores with disks of 2 TiB, in turn to three zones if the cluster has location labels. Returns their
+/// IDs.
 pub fn add_stores(cluster: &mut SimCluster, count: usize) -> Vec<u64> {
     let first = cluster.stores.len() as u64 + 1;
     let ids: Vec<u64> = (first..).take(count).collect();
@@ -100,7 +101,8 @@ impl Layout {
         first..self.regions.len()
     }
 
-    /// Shares `total` queries per second among all Regions by Zipf's law. TiKV would split a Region with more than `most`.
+    /// Shares `total` queries per second among all Regions by Zipf's law. TiKV would split a Region with more
+    /// than `most`.
     pub fn zipf(&mut self, total: u64, most: u64, load: fn(&mut RegionPlan) -> &mut u64) {
         let count = self.regions.len();
         let weights: Vec<f64> = (1..=count).map(|rank| (rank as f64).powf(-0.9)).collect();

@@ -1,5 +1,6 @@
-//! The planner with its default settings in a closed loop: the load follows its decisions, and is reported as late and as
-//! coarsely as TiKV reports it. Each scenario runs with several seeds and sizes. Loads are multiples of the mean.
+//! The planner with its default settings in a closed loop: the load follows its decisions, and is reported as
+//! late and as coarsely as TiKV reports it. Each scenario runs with several seeds and sizes. Loads are
+//! multiples of the mean.
 
 mod calm;
 mod changes;

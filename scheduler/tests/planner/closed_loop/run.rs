@@ -39,7 +39,8 @@ pub struct Outcome {
     pub read_settled_s: u64,
     pub transfers: u64,
     pub elections: u64,
-    /// New replicas, those among them that were removed again, and those whose Region had left the store before.
+    /// New replicas, those among them that were removed again, and those whose Region had left the store
+    /// before.
     pub replicas: u64,
     pub wasted: u64,
     pub returned: u64,
@@ -53,7 +54,8 @@ pub struct Run {
     pub cluster: SimCluster,
     pub chance: Chance,
     pub scale: usize,
-    /// The read capacity of stores that differ from the others. 0 for a store that is not meant to serve reads.
+    /// The read capacity of stores that differ from the others. 0 for a store that is not meant to serve
+    /// reads.
     pub cores: BTreeMap<u64, f64>,
     tables: BTreeMap<RegionId, u64>,
     began: Time,
@@ -129,7 +131,8 @@ impl Run {
         self.samples.push(Sample { at_s: self.seconds(), read, written, fullest_disk });
     }
 
-    /// Runs to this second. No Region may have lost a replica or a zone by then, and no replica may have returned.
+    /// Runs to this second. No Region may have lost a replica or a zone by then, and no replica may have
+    /// returned.
     pub fn finish(&mut self, second: u64) -> Outcome {
         self.until(second);
         let mean = |samples: &[Sample], value: &dyn Fn(&Sample) -> f64| {

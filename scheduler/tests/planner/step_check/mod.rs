@@ -1,8 +1,9 @@
 //! Judges each step that a simulated store carries out, without the planner's own fit.
 //!
-//! A rule with the count n has n *places*. An *assignment* gives peers places whose constraints they match. A peer may be more
-//! than its place needs: a voter can fill the place of a learner, and a full replica that of a witness. The check compares the
-//! best assignments before and after the step, under the rules and labels that apply at that moment:
+//! A rule with the count n has n *places*. An *assignment* gives peers places whose constraints they match. A
+//! peer may be more than its place needs: a voter can fill the place of a learner, and a full replica that of
+//! a witness. The check compares the best assignments before and after the step, under the rules and labels
+//! that apply at that moment:
 //!
 //! | property | definition |
 //! |---|---|
@@ -11,9 +12,9 @@
 //! | leader | A healthy Region whose leader is in a place for leaders still has it in such a place. |
 //! | isolation | No more pairs of voters share a zone than before. Without an isolation level, this holds only for a Region that had all its voters, because a replica in the same zone is better than none. |
 //!
-//! Intermediate states need no exception. A new learner or a surplus voter has no place, so it counts only where it improves the
-//! assignment. A joint state counts as the configuration that it ends in, because a Region cannot go back from it. Its other
-//! half is the configuration before, which was checked already.
+//! Intermediate states need no exception. A new learner or a surplus voter has no place, so it counts only
+//! where it improves the assignment. A joint state counts as the configuration that it ends in, because a
+//! Region cannot go back from it. Its other half is the configuration before, which was checked already.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +37,8 @@ struct Replica<'a> {
     peer: Peer,
     labels: &'a [StoreLabel],
     leads: bool,
-    /// False for a voter on a store that is being removed, also while it passes through the role of a learner on its way out.
+    /// False for a voter on a store that is being removed, also while it passes through the role of a learner
+    /// on its way out.
     may_be_learner: bool,
 }
 
@@ -169,7 +171,8 @@ pub fn fits_exactly(cluster: &SimCluster, id: RegionId) -> bool {
     })
 }
 
-/// Panics if the step from `before` to the present state of the Region has one of the properties above broken.
+/// Panics if the step from `before` to the present state of the Region has one of the properties above
+/// broken.
 pub fn check_step(cluster: &SimCluster, before: &SimRegion) {
     let (old, id) = (&before.report.meta, before.report.meta.id);
     // A split or merge moves no replica.
@@ -228,7 +231,8 @@ pub fn check_step(cluster: &SimCluster, before: &SimRegion) {
     let by_zone = labels.first().is_some_and(|label| label == "zone")
         && of_voters.iter().all(|rule| rule.location_labels == *labels);
     let is_strict = of_voters.iter().all(|rule| rule.isolation_level == "zone");
-    // A user has asked for the removal of a store. Its surplus replica goes even if it is the only one in its zone.
+    // A user has asked for the removal of a store. Its surplus replica goes even if it is the only one in its
+    // zone.
     let leaves_store =
         old.peers.iter().any(|peer| !is_serving(peer) && after.report.meta.peer(peer.id).is_none());
     if by_zone && (is_strict || is_whole) && !leaves_store {

@@ -1,5 +1,5 @@
-//! Files and directories. A simulated process sees only the disk of its host. Since it is alone there, locks always
-//! succeed, and there are no owners, permissions, links or times.
+//! Files and directories. A simulated process sees only the disk of its host. Since it is alone there, locks
+//! always succeed, and there are no owners, permissions, links or times.
 
 use std::ffi::{CStr, OsStr, OsString, c_void};
 use std::os::unix::ffi::OsStrExt;

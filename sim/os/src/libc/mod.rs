@@ -1,7 +1,9 @@
-//! The functions of the C library that this crate replaces. The linker prefers these definitions to the library's.
+//! The functions of the C library that this crate replaces. The linker prefers these definitions to the
+//! library's.
 //!
-//! They only translate between C and the simulation, and their callers must keep the contracts in the manual pages. A
-//! function that is missing here reaches the real system. It fails on a simulated descriptor, but not on a path.
+//! They only translate between C and the simulation, and their callers must keep the contracts in the manual
+//! pages. A function that is missing here reaches the real system. It fails on a simulated descriptor, but
+//! not on a path.
 
 mod descriptors;
 mod files;
@@ -24,7 +26,8 @@ macro_rules! real {
         static FOUND: std::sync::atomic::AtomicPtr<std::ffi::c_void> =
             std::sync::atomic::AtomicPtr::new(std::ptr::null_mut());
         let address = $crate::libc::find(concat!(stringify!($name), "\0"), &FOUND);
-        // SAFETY: the function has this type. On x86-64, variadic functions take integers as other functions do.
+        // SAFETY: the function has this type. On x86-64, variadic functions take integers as other functions
+        // do.
         unsafe { std::mem::transmute::<*mut std::ffi::c_void, unsafe extern "C" fn($($argument),*) -> $result>(address) }
     }};
 }

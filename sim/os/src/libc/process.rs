@@ -12,7 +12,8 @@ use crate::kernel::{self, Errno};
 use crate::{lock_timers, threads};
 
 const CPUS: usize = 2;
-/// After this many reads of a clock in one turn, each takes a microsecond, so that a loop that waits for a time ends.
+/// After this many reads of a clock in one turn, each takes a microsecond, so that a loop that waits for a
+/// time ends.
 const FREE_CLOCK_READS: u32 = 10_000;
 
 type Start = unsafe extern "C" fn(*mut c_void) -> *mut c_void;

@@ -579,9 +579,9 @@ fn an_install_leaves_the_neighbours_alone() {
     let child = from.core.regions.get(RegionId(10)).unwrap();
     let mut left = RegionMachine::new(from.core.clone(), child, state);
     let (mark, file) = snapshot_file(left.snapshot().unwrap()).unwrap();
-    // The snapshot is of Region 10, `[b, m)`. First, another Region holds `[m, y)` here, which does not matter. Then it
-    // holds `[b, y)`, which is possible if an earlier version accepted a snapshot from before a split. The snapshot
-    // must not replace the other Region's data.
+    // The snapshot is of Region 10, `[b, m)`. First, another Region holds `[m, y)` here, which does not
+    // matter. Then it holds `[b, y)`, which is possible if an earlier version accepted a snapshot from before
+    // a split. The snapshot must not replace the other Region's data.
     for taken in ["m", "b"] {
         let (_dir, core) = core();
         let mut batch = Batch::default();

@@ -50,24 +50,25 @@ impl CutOperation {
     /// # Errors
     ///
     /// If the cluster does not work, or its record cannot be interpreted.
-    pub async fn record(self, folder: &Path) -> Result<Recording> {
+    pub async fn record(self, directory: &Path) -> Result<Recording> {
         let recorder = match self {
-            CutOperation::FirstStart => store::start_first_time(folder).await,
-            CutOperation::LargeValues => pd::write_large_values(folder).await,
-            CutOperation::LogCompaction => pd::compact_log(folder).await,
-            CutOperation::Membership => pd::change_members(folder).await,
-            CutOperation::StoreWrites => store::write_and_compact(folder).await,
-            CutOperation::Restart => store::start_again(folder).await,
-            CutOperation::RegionSplit => store::split_regions(folder).await,
-            CutOperation::RegionPeers => store::add_peers(folder).await,
-            CutOperation::Conversion => store::convert(folder).await,
-            CutOperation::Encryption => pd::encrypt(folder).await,
+            CutOperation::FirstStart => store::start_first_time(directory).await,
+            CutOperation::LargeValues => pd::write_large_values(directory).await,
+            CutOperation::LogCompaction => pd::compact_log(directory).await,
+            CutOperation::Membership => pd::change_members(directory).await,
+            CutOperation::StoreWrites => store::write_and_compact(directory).await,
+            CutOperation::Restart => store::start_again(directory).await,
+            CutOperation::RegionSplit => store::split_regions(directory).await,
+            CutOperation::RegionPeers => store::add_peers(directory).await,
+            CutOperation::Conversion => store::convert(directory).await,
+            CutOperation::Encryption => pd::encrypt(directory).await,
         };
         recorder?.finish().await
     }
 }
 
-/// Sizes of values in bytes. They range from small values to values that storage engines store outside their pages.
+/// Sizes of values in bytes. They range from small values to values that storage engines store outside their
+/// pages.
 const SIZES: [usize; 5] = [100, 8 << 10, 16 << 10, 200 << 10, 1 << 20];
 
 /// From this size on, only one key is written, because a record contains each byte several times.
@@ -85,7 +86,8 @@ async fn write_sizes(writer: &Writer, sizes: &[usize], rounds: std::ops::Range<u
     Ok(())
 }
 
-/// Writes small values in parallel. Each task has its own key, and each round replaces the value of the previous one.
+/// Writes small values in parallel. Each task has its own key, and each round replaces the value of the
+/// previous one.
 async fn write_small(writer: &Writer, writers: u64, rounds: std::ops::Range<u64>, size: usize) -> Result<()> {
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..writers {

@@ -17,37 +17,37 @@ const COMPACTED_ENTRIES: u64 = 20_500;
 /// Number of parallel writers.
 const WRITERS: u64 = 100;
 
-async fn start_one(folder: &Path) -> Result<(ClusterRecorder, Writer)> {
-    let mut recorder = ClusterRecorder::prepare(folder, 1, 0, "")?;
+async fn start_one(directory: &Path) -> Result<(ClusterRecorder, Writer)> {
+    let mut recorder = ClusterRecorder::prepare(directory, 1, 0, "")?;
     recorder.start_member(0)?;
     recorder.cluster.wait_for_pd_leader().await?;
     let writer = Writer::meta(&recorder.ledger, &recorder.cluster.endpoints()).await?;
     Ok((recorder, writer))
 }
 
-pub async fn write_large_values(folder: &Path) -> Result<ClusterRecorder> {
-    let (recorder, writer) = start_one(folder).await?;
+pub async fn write_large_values(directory: &Path) -> Result<ClusterRecorder> {
+    let (recorder, writer) = start_one(directory).await?;
     write_sizes(&writer, &SIZES, 0..3).await?;
     write_small(&writer, 10, 0..20, 100).await?;
     Ok(recorder)
 }
 
-pub async fn compact_log(folder: &Path) -> Result<ClusterRecorder> {
-    let (recorder, writer) = start_one(folder).await?;
+pub async fn compact_log(directory: &Path) -> Result<ClusterRecorder> {
+    let (recorder, writer) = start_one(directory).await?;
     write_sizes(&writer, &SIZES, 0..2).await?;
     write_small(&writer, WRITERS, 0..COMPACTED_ENTRIES / WRITERS, 20).await?;
     write_sizes(&writer, &SIZES, 2..3).await?;
     Ok(recorder)
 }
 
-pub async fn encrypt(folder: &Path) -> Result<ClusterRecorder> {
-    let mut recorder = ClusterRecorder::prepare(folder, 1, 0, "")?;
+pub async fn encrypt(directory: &Path) -> Result<ClusterRecorder> {
+    let mut recorder = ClusterRecorder::prepare(directory, 1, 0, "")?;
     // The first start is not recorded. Data that exists afterwards counts as synced.
     recorder.cluster.start_members()?;
     recorder.cluster.wait_for_pd_leader().await?;
     write_sizes(&Writer::meta(&recorder.ledger, &recorder.cluster.endpoints()).await?, &SIZES, 0..1).await?;
     recorder.cluster.member(0).kill()?;
-    recorder.cluster.members()[0].configure(&encryption_toml(folder, 2)?)?;
+    recorder.cluster.members()[0].configure(&encryption_toml(directory, 2)?)?;
     recorder.start_member(0)?;
     recorder.cluster.wait_for_pd_leader().await?;
     write_sizes(&Writer::meta(&recorder.ledger, &recorder.cluster.endpoints()).await?, &SIZES[..2], 1..2)
@@ -55,8 +55,8 @@ pub async fn encrypt(folder: &Path) -> Result<ClusterRecorder> {
     Ok(recorder)
 }
 
-pub async fn change_members(folder: &Path) -> Result<ClusterRecorder> {
-    let (mut recorder, writer) = start_one(folder).await?;
+pub async fn change_members(directory: &Path) -> Result<ClusterRecorder> {
+    let (mut recorder, writer) = start_one(directory).await?;
     write_sizes(&writer, &SIZES, 0..2).await?;
     let url = [recorder.cluster.members()[0].client_url()];
     for name in ["pd-2", "pd-3"] {

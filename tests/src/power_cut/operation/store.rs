@@ -16,8 +16,8 @@ const SHORT_LOG: &str = "raft-log-gc-count-limit = 50\n";
 /// Makes Regions with several replicas elect a leader within 2 s after a start instead of 10 s.
 const QUICK_ELECTIONS: &str = "raft-base-tick-interval = \"20ms\"\n";
 
-async fn start(folder: &Path, stores: usize, toml: &str) -> Result<(ClusterRecorder, Writer)> {
-    let mut recorder = ClusterRecorder::prepare(folder, 1, stores, toml)?;
+async fn start(directory: &Path, stores: usize, toml: &str) -> Result<(ClusterRecorder, Writer)> {
+    let mut recorder = ClusterRecorder::prepare(directory, 1, stores, toml)?;
     recorder.start_member(0)?;
     recorder.cluster.wait_for_pd_leader().await?;
     recorder.start_store(0)?;
@@ -26,14 +26,14 @@ async fn start(folder: &Path, stores: usize, toml: &str) -> Result<(ClusterRecor
     Ok((recorder, writer))
 }
 
-pub async fn start_first_time(folder: &Path) -> Result<ClusterRecorder> {
-    let (recorder, writer) = start(folder, 1, "").await?;
+pub async fn start_first_time(directory: &Path) -> Result<ClusterRecorder> {
+    let (recorder, writer) = start(directory, 1, "").await?;
     write_small(&writer, 2, 0..5, 100).await?;
     Ok(recorder)
 }
 
-pub async fn start_again(folder: &Path) -> Result<ClusterRecorder> {
-    let mut recorder = ClusterRecorder::prepare(folder, 1, 1, SHORT_LOG)?;
+pub async fn start_again(directory: &Path) -> Result<ClusterRecorder> {
+    let mut recorder = ClusterRecorder::prepare(directory, 1, 1, SHORT_LOG)?;
     // The first start is not recorded. Data that exists afterwards counts as synced.
     recorder.cluster.start_members()?;
     recorder.cluster.wait_for_pd_leader().await?;
@@ -51,9 +51,9 @@ pub async fn start_again(folder: &Path) -> Result<ClusterRecorder> {
     Ok(recorder)
 }
 
-pub async fn convert(folder: &Path) -> Result<ClusterRecorder> {
-    let mut recorder = ClusterRecorder::prepare(folder, 1, 1, "")?;
-    format_1::unpack(recorder.cluster.folder())?;
+pub async fn convert(directory: &Path) -> Result<ClusterRecorder> {
+    let mut recorder = ClusterRecorder::prepare(directory, 1, 1, "")?;
+    format_1::unpack(recorder.cluster.directory())?;
     recorder.ledger.note(Fact::Format1);
     recorder.start_member(0)?;
     recorder.cluster.wait_for_pd_leader().await?;
@@ -64,8 +64,8 @@ pub async fn convert(folder: &Path) -> Result<ClusterRecorder> {
     Ok(recorder)
 }
 
-pub async fn write_and_compact(folder: &Path) -> Result<ClusterRecorder> {
-    let (recorder, writer) = start(folder, 1, SHORT_LOG).await?;
+pub async fn write_and_compact(directory: &Path) -> Result<ClusterRecorder> {
+    let (recorder, writer) = start(directory, 1, SHORT_LOG).await?;
     write_sizes(&writer, &SIZES, 0..2).await?;
     write_small(&writer, 10, 0..50, 100).await?;
     write_sizes(&writer, &SIZES, 2..3).await?;
@@ -73,18 +73,18 @@ pub async fn write_and_compact(folder: &Path) -> Result<ClusterRecorder> {
     Ok(recorder)
 }
 
-pub async fn split_regions(folder: &Path) -> Result<ClusterRecorder> {
-    let (recorder, writer) = start(folder, 1, SHORT_LOG).await?;
+pub async fn split_regions(directory: &Path) -> Result<ClusterRecorder> {
+    let (recorder, writer) = start(directory, 1, SHORT_LOG).await?;
     write_small(&writer, 40, 0..4, 16 << 10).await?;
     regions_are(&recorder, 4, 1).await?;
     write_small(&writer, 40, 4..5, 16 << 10).await?;
     Ok(recorder)
 }
 
-pub async fn add_peers(folder: &Path) -> Result<ClusterRecorder> {
-    let (mut recorder, writer) = start(folder, 3, &format!("{SHORT_LOG}{QUICK_ELECTIONS}")).await?;
-    // Without the largest size, because each replica is read back, and a store needs a second for a page with such a
-    // value.
+pub async fn add_peers(directory: &Path) -> Result<ClusterRecorder> {
+    let (mut recorder, writer) = start(directory, 3, &format!("{SHORT_LOG}{QUICK_ELECTIONS}")).await?;
+    // Without the largest size, because each replica is read back, and a store needs a second for a page with
+    // such a value.
     write_sizes(&writer, &SIZES[..4], 0..1).await?;
     write_small(&writer, 10, 0..20, 100).await?;
     for store in [1, 2] {

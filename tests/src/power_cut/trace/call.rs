@@ -85,7 +85,8 @@ fn complete(thread: u32, began: Micros, text: &str, resumed: Option<Micros>) -> 
     let (call, result) = text.rsplit_once(" = ").context("no result")?;
     let call = call.trim_end().strip_suffix(')').context("no `)`")?;
     let mut call = begin(thread, began, call)?;
-    // The process ended during the call, so its effect is unknown. strace may then print an error that has no name.
+    // The process ended during the call, so its effect is unknown. strace may then print an error that has no
+    // name.
     if result.starts_with('?') || result.starts_with("-1 (errno ") {
         return Ok(if resumed.is_some() { TraceLine::Other } else { TraceLine::Call(call) });
     }
@@ -110,8 +111,8 @@ fn micros(text: &str) -> Result<Micros> {
     Ok(seconds.parse::<Micros>()? * 1_000_000 + micros.parse::<Micros>()?)
 }
 
-/// Splits arguments at commas that are not inside a list. It checks only commas instead of every character, because
-/// records are long and tests are compiled without optimisation.
+/// Splits arguments at commas that are not inside a list. It checks only commas instead of every character,
+/// because records are long and tests are compiled without optimisation.
 fn split(text: &str) -> Vec<String> {
     let (mut parts, mut start, mut end) = (Vec::new(), 0, 0);
     for piece in text.split(',') {

@@ -1,5 +1,5 @@
-//! Converts system calls with paths and descriptors to disk events. It tracks which file each call changes, and at
-//! which offset.
+//! Converts system calls with paths and descriptors to disk events. It tracks which file each call changes,
+//! and at which offset.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::{Component, Path, PathBuf};
@@ -23,7 +23,7 @@ pub struct TimedEvent {
 pub struct Synced {
     /// Relative to the root.
     pub path: PathBuf,
-    pub is_folder: bool,
+    pub is_directory: bool,
 }
 
 impl Synced {
@@ -31,7 +31,7 @@ impl Synced {
     #[must_use]
     pub fn name(&self) -> String {
         let path = self.path.display();
-        match (self.is_folder, self.path.as_os_str().is_empty()) {
+        match (self.is_directory, self.path.as_os_str().is_empty()) {
             (true, true) => "./".to_string(),
             (true, false) => format!("{path}/"),
             (false, _) => path.to_string(),
@@ -47,12 +47,12 @@ pub struct Files {
     data: PathBuf,
     /// The file or directory that each path below the root refers to now.
     paths: HashMap<PathBuf, Inode>,
-    folders: HashSet<Inode>,
+    directories: HashSet<Inode>,
     lengths: HashMap<Inode, u64>,
     /// Offset of the next `write` to each descriptor.
     positions: HashMap<u32, Position>,
-    /// The files of calls that have begun and not returned, by thread. A file is the one that the descriptor referred
-    /// to when the call began.
+    /// The files of calls that have begun and not returned, by thread. A file is the one that the descriptor
+    /// referred to when the call began.
     begun: HashMap<u32, Option<Inode>>,
     inodes: Inode,
     syncs: u64,
@@ -71,12 +71,12 @@ enum Position {
 impl Files {
     /// Starts with the data directory as it was before the process started. All of it counts as synced.
     pub fn new(data: &Path, before: &Image) -> Result<Files> {
-        let root = data.parent().context("the data folder is the root")?.to_path_buf();
+        let root = data.parent().context("the data directory is the root")?.to_path_buf();
         let mut files = Files {
             data: data.to_path_buf(),
             paths: [(root.clone(), ROOT)].into(),
             root,
-            folders: [ROOT].into(),
+            directories: [ROOT].into(),
             lengths: HashMap::new(),
             positions: HashMap::new(),
             begun: HashMap::new(),
@@ -123,8 +123,8 @@ impl Files {
     /// If the call changes files below the root in a way that is not modelled.
     pub fn handle(&mut self, call: &SystemCall) -> Result<()> {
         let target = match self.begun.remove(&call.thread) {
-            // Uses the file that the descriptor referred to when the call began, because the file may have a different
-            // name now.
+            // Uses the file that the descriptor referred to when the call began, because the file may have a
+            // different name now.
             Some(target) => target,
             None => {
                 self.now = call.began;
@@ -150,7 +150,8 @@ impl Files {
         Ok(())
     }
 
-    /// Returns the file or directory below the root that the first argument refers to, if that is a descriptor.
+    /// Returns the file or directory below the root that the first argument refers to, if that is a
+    /// descriptor.
     fn target(&self, call: &SystemCall) -> Result<Option<Inode>> {
         let Some(argument) = call.arguments.first() else { return Ok(None) };
         if !argument.starts_with(|first: char| first.is_ascii_digit()) || call.name == "mmap" {
@@ -173,24 +174,24 @@ impl Files {
         let arguments: Vec<&str> = call.arguments.iter().map(String::as_str).collect();
         match (name, arguments.as_slice()) {
             ("open", [path, flags, ..]) => self.open(&self.absolute(None, path)?, flags, result),
-            ("openat", [folder, path, flags, ..]) => {
-                self.open(&self.absolute(Some(folder), path)?, flags, result)
+            ("openat", [directory, path, flags, ..]) => {
+                self.open(&self.absolute(Some(directory), path)?, flags, result)
             }
-            ("mkdir", [path, ..]) => self.make_folder(&self.absolute(None, path)?),
-            ("mkdirat", [folder, path, ..]) => self.make_folder(&self.absolute(Some(folder), path)?),
+            ("mkdir", [path, ..]) => self.make_directory(&self.absolute(None, path)?),
+            ("mkdirat", [directory, path, ..]) => self.make_directory(&self.absolute(Some(directory), path)?),
             ("unlink" | "rmdir", [path, ..]) => self.remove(&self.absolute(None, path)?),
-            ("unlinkat", [folder, path, ..]) => self.remove(&self.absolute(Some(folder), path)?),
+            ("unlinkat", [directory, path, ..]) => self.remove(&self.absolute(Some(directory), path)?),
             ("rename", [from, to]) => self.rename(&self.absolute(None, from)?, &self.absolute(None, to)?),
-            ("renameat", [from_folder, from, to_folder, to])
-            | ("renameat2", [from_folder, from, to_folder, to, "0" | "RENAME_NOREPLACE"]) => {
+            ("renameat", [from_directory, from, to_directory, to])
+            | ("renameat2", [from_directory, from, to_directory, to, "0" | "RENAME_NOREPLACE"]) => {
                 let (from, to) =
-                    (self.absolute(Some(from_folder), from)?, self.absolute(Some(to_folder), to)?);
+                    (self.absolute(Some(from_directory), from)?, self.absolute(Some(to_directory), to)?);
                 self.rename(&from, &to)
             }
             ("link", [from, to]) => self.link(&self.absolute(None, from)?, &self.absolute(None, to)?),
-            ("linkat", [from_folder, from, to_folder, to, ..]) => {
+            ("linkat", [from_directory, from, to_directory, to, ..]) => {
                 let (from, to) =
-                    (self.absolute(Some(from_folder), from)?, self.absolute(Some(to_folder), to)?);
+                    (self.absolute(Some(from_directory), from)?, self.absolute(Some(to_directory), to)?);
                 self.link(&from, &to)
             }
             ("mmap", [_, _, protection, flags, file, ..]) => {
@@ -210,7 +211,7 @@ impl Files {
                 })
             }
             ("symlink", [_, path]) => self.refuse(name, &self.absolute(None, path)?),
-            ("symlinkat", [_, folder, path]) => self.refuse(name, &self.absolute(Some(folder), path)?),
+            ("symlinkat", [_, directory, path]) => self.refuse(name, &self.absolute(Some(directory), path)?),
             ("sync" | "io_uring_setup" | "io_submit" | "openat2" | "creat", _) => {
                 bail!("{name} is not modelled")
             }
@@ -227,7 +228,8 @@ impl Files {
         let count = u64::try_from(result).context("a negative result")?;
         match (call.name.as_str(), arguments.as_slice()) {
             ("fsync" | "fdatasync", _) => self.sync_ends(call.thread),
-            // This call guarantees nothing, because it flushes neither the file's metadata nor the disk's cache.
+            // This call guarantees nothing, because it flushes neither the file's metadata nor the disk's
+            // cache.
             ("sync_file_range", _) => {}
             ("write" | "writev", [descriptor_, data, _]) => {
                 let number = descriptor(descriptor_)?.number.context("no number")?;
@@ -283,15 +285,15 @@ impl Files {
         Ok(())
     }
 
-    fn make_folder(&mut self, path: &Path) -> Result<()> {
+    fn make_directory(&mut self, path: &Path) -> Result<()> {
         if self.concerns(path) { self.add(path, true).map(|_| ()) } else { Ok(()) }
     }
 
     fn remove(&mut self, path: &Path) -> Result<()> {
         if self.concerns(path) {
             self.paths.remove(path).with_context(|| format!("{} is unknown", path.display()))?;
-            let (folder, name) = self.place(path)?;
-            self.push(DiskEvent::Names(folder, NameChange::Remove(name)));
+            let (directory, name) = self.place(path)?;
+            self.push(DiskEvent::Names(directory, NameChange::Remove(name)));
         }
         Ok(())
     }
@@ -300,8 +302,8 @@ impl Files {
         if !self.concerns(from) && !self.concerns(to) {
             return Ok(());
         }
-        let ((folder, old), (other, new)) = (self.place(from)?, self.place(to)?);
-        ensure!(folder == other, "a change to another folder is not modelled");
+        let ((directory, old), (other, new)) = (self.place(from)?, self.place(to)?);
+        ensure!(directory == other, "a change to another directory is not modelled");
         let moved: Vec<PathBuf> = self.paths.keys().filter(|path| path.starts_with(from)).cloned().collect();
         ensure!(!moved.is_empty(), "{} is unknown", from.display());
         for path in moved {
@@ -310,7 +312,7 @@ impl Files {
             let path = if below.as_os_str().is_empty() { to.to_path_buf() } else { to.join(below) };
             self.paths.insert(path, inode);
         }
-        self.push(DiskEvent::Names(folder, NameChange::Rename(old, new)));
+        self.push(DiskEvent::Names(directory, NameChange::Rename(old, new)));
         Ok(())
     }
 
@@ -319,9 +321,9 @@ impl Files {
             return Ok(());
         }
         let inode = *self.paths.get(from).with_context(|| format!("{} is unknown", from.display()))?;
-        let (folder, name) = self.place(to)?;
+        let (directory, name) = self.place(to)?;
         self.paths.insert(to.to_path_buf(), inode);
-        self.push(DiskEvent::Names(folder, NameChange::Add(name, inode)));
+        self.push(DiskEvent::Names(directory, NameChange::Add(name, inode)));
         Ok(())
     }
 
@@ -331,16 +333,16 @@ impl Files {
     }
 
     /// Adds a new file or directory.
-    fn add(&mut self, path: &Path, is_folder: bool) -> Result<Inode> {
-        let (folder, name) = self.place(path)?;
+    fn add(&mut self, path: &Path, is_directory: bool) -> Result<Inode> {
+        let (directory, name) = self.place(path)?;
         self.inodes += 1;
         let inode = self.inodes;
         self.paths.insert(path.to_path_buf(), inode);
-        if is_folder {
-            self.folders.insert(inode);
+        if is_directory {
+            self.directories.insert(inode);
         }
-        self.push(if is_folder { DiskEvent::NewFolder(inode) } else { DiskEvent::NewFile(inode) });
-        self.push(DiskEvent::Names(folder, NameChange::Add(name, inode)));
+        self.push(if is_directory { DiskEvent::NewDirectory(inode) } else { DiskEvent::NewFile(inode) });
+        self.push(DiskEvent::Names(directory, NameChange::Add(name, inode)));
         Ok(inode)
     }
 
@@ -368,8 +370,8 @@ impl Files {
         self.syncs += 1;
         self.syncing.insert(thread, self.syncs);
         let path = path.and_then(|path| path.strip_prefix(&self.root).ok());
-        let synced =
-            path.map(|path| Synced { path: path.to_path_buf(), is_folder: self.folders.contains(&inode) });
+        let synced = path
+            .map(|path| Synced { path: path.to_path_buf(), is_directory: self.directories.contains(&inode) });
         let event = DiskEvent::SyncBegins(self.syncs, inode);
         self.events.push(TimedEvent { at: self.now, event, synced });
     }
@@ -392,15 +394,15 @@ impl Files {
     /// Returns the parent directory of a path, and its name in there.
     fn place(&self, path: &Path) -> Result<(Inode, std::ffi::OsString)> {
         let parent = path.parent().context("no parent")?;
-        let folder = self.paths.get(parent).with_context(|| format!("{} is unknown", parent.display()))?;
-        Ok((*folder, path.file_name().context("no name")?.to_owned()))
+        let directory = self.paths.get(parent).with_context(|| format!("{} is unknown", parent.display()))?;
+        Ok((*directory, path.file_name().context("no name")?.to_owned()))
     }
 
     /// Returns the absolute path of an argument. The programs run in the root.
-    fn absolute(&self, folder: Option<&str>, path: &str) -> Result<PathBuf> {
+    fn absolute(&self, directory: Option<&str>, path: &str) -> Result<PathBuf> {
         let path = PathBuf::from(string(path)?);
-        let folder = folder.map(descriptor).transpose()?.and_then(|folder| folder.path);
-        let joined = folder.as_deref().unwrap_or(&self.root).join(path);
+        let directory = directory.map(descriptor).transpose()?.and_then(|directory| directory.path);
+        let joined = directory.as_deref().unwrap_or(&self.root).join(path);
         // `a/./b` and `a/b/` become `a/b`. The programs use no paths with `..`.
         Ok(joined.components().filter(|part| *part != Component::CurDir).collect())
     }

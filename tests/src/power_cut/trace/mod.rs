@@ -14,8 +14,8 @@ use files::Files;
 pub use files::{Synced, TimedEvent};
 use models::disk::Image;
 
-/// System calls that change files or could do so. A question mark allows that the call does not exist on this CPU
-/// architecture.
+/// System calls that change files or could do so. A question mark allows that the call does not exist on this
+/// CPU architecture.
 const CALLS: &str = "?open,?creat,openat,?openat2,write,writev,pwrite64,pwritev,pwritev2,lseek,\
     ?truncate,ftruncate,fallocate,fsync,fdatasync,sync_file_range,sync,syncfs,?msync,mmap,\
     ?rename,?renameat,renameat2,?unlink,unlinkat,?rmdir,?mkdir,mkdirat,?link,linkat,?symlink,symlinkat,\
@@ -34,8 +34,8 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Changes the command line so that the process runs under strace. With `-D`, the process stays a direct child of
-    /// the caller.
+    /// Changes the command line so that the process runs under strace. With `-D`, the process stays a direct
+    /// child of the caller.
     pub fn prepare(start: &mut Start, data: &Path, record: PathBuf, before: Image) -> Trace {
         let options = ["-D", "-f", "--seccomp-bpf", "-y", "-ttt", "-T", "-xx", "-s", &WRITE_MAX.to_string()];
         let mut arguments = options.map(str::to_string).to_vec();
@@ -51,8 +51,8 @@ impl Trace {
         Trace { record, data: data.to_path_buf(), before }
     }
 
-    /// Returns the disk events after the process has ended. Also returns the files of calls during which the process
-    /// ended, because it is unknown whether those calls changed them.
+    /// Returns the disk events after the process has ended. Also returns the files of calls during which the
+    /// process ended, because it is unknown whether those calls changed them.
     ///
     /// # Errors
     ///

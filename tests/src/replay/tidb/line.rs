@@ -1,7 +1,8 @@
 //! A line of the recording: one message between TiDB and PD.
 //!
-//! `tests/data/tidb.jsonl` was recorded between TiDB (master of February 2025), TiKV 9.0.0-beta.2 and tikv/pd. Headers of
-//! etcd's responses are reduced to their revision, and the statistics of stores to the store's ID.
+//! `tests/data/tidb.jsonl` was recorded between TiDB (master of February 2025), TiKV 9.0.0-beta.2 and
+//! tikv/pd. Headers of etcd's responses are reduced to their revision, and the statistics of stores to the
+//! store's ID.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -24,7 +25,7 @@ pub struct Line {
     pub msg: Value,
     /// The revision in the header of a response of etcd.
     pub revision: Option<u64>,
-    /// The body of an HTTP request or answer.
+    /// The body of an HTTP request or response.
     #[serde(default)]
     pub text: String,
     /// The status of an HTTP response as text, unless it was 200. Streams end with a number.
@@ -86,7 +87,7 @@ mod tests {
     use super::{TidbDirection, lines};
 
     #[test]
-    fn every_request_has_its_answers() {
+    fn every_request_has_its_responses() {
         let mut waiting: HashMap<u32, i32> = HashMap::new();
         let lines = lines().unwrap();
         assert!(lines.is_sorted_by_key(|line| line.n));

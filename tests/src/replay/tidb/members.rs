@@ -1,5 +1,5 @@
-//! The members as TiDB's clients use them. Calls of PD go to the leader. Calls of etcd and HTTP requests go to each member
-//! in turn. A call that a failing member interrupts is repeated at the next one.
+//! The members as TiDB's clients use them. Calls of PD go to the leader. Calls of etcd and HTTP requests go
+//! to each member in turn. A call that a failing member interrupts is repeated at the next one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,8 +16,9 @@ use crate::replay::dynamic::{Connection, DynamicStream, Rpc, StreamEvent, Wire, 
 
 /// Pause before a call is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Longest wait for a response of a member. A call that is sent to a member without a leader waits at most for 1 s.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// Longest wait for a response of a member. A call that is sent to a member without a leader waits at most
+/// for 1 s.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Connections to all members.
 #[derive(Debug)]
@@ -35,7 +36,8 @@ struct Routes {
     next: usize,
 }
 
-/// The result of a call, and how often it was interrupted before. An interrupted write may have been carried out.
+/// The result of a call, and how often it was interrupted before. An interrupted write may have been carried
+/// out.
 #[derive(Debug)]
 pub struct Reply<T> {
     pub result: T,
@@ -95,7 +97,7 @@ impl Members {
             return Ok(connection.clone());
         }
         let opening = Connection::open(&self.wire, &self.addresses[index]);
-        let connection = tokio::time::timeout(ANSWER_WITHIN, opening).await??;
+        let connection = tokio::time::timeout(RESPONSE_WITHIN, opening).await??;
         routes.connections[index] = Some(connection.clone());
         Ok(connection)
     }
@@ -147,14 +149,14 @@ impl RecordedCall {
         let message = crate::replay::dynamic::from_json(&self.rpc.request, request)?;
         let (deadline, mut interruptions) = (Instant::now() + TIMEOUT, Vec::new());
         loop {
-            let answer = tokio::time::timeout(ANSWER_WITHIN, self.attempt(message.clone())).await;
-            let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
-            match answer {
+            let response = tokio::time::timeout(RESPONSE_WITHIN, self.attempt(message.clone())).await;
+            let response = response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")));
+            match response {
                 Err(status) if is_interruption(&status) => {
                     interruptions.push(format!("{}: {:?} {}", self.name, status.code(), status.message()));
                 }
                 Err(status) => return Ok(Reply { result: Err(status), interruptions }),
-                Ok(answer) => return Ok(Reply { result: Ok(to_json(&answer)?), interruptions }),
+                Ok(response) => return Ok(Reply { result: Ok(to_json(&response)?), interruptions }),
             }
             ensure!(Instant::now() < deadline, "{interruptions:?}");
             self.stream = None;
@@ -176,7 +178,7 @@ impl RecordedCall {
         let Some(stream) = &mut self.stream else { return Err(Status::internal("no stream")) };
         stream.send(request).await.map_err(unavailable)?;
         match stream.next().await {
-            Some(StreamEvent::Answer(answer)) => Ok(answer),
+            Some(StreamEvent::Response(response)) => Ok(response),
             Some(StreamEvent::End(status)) if status.code() != Code::Ok => Err(status),
             Some(StreamEvent::End(_)) | None => Err(Status::unavailable("the stream has ended")),
         }

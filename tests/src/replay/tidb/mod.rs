@@ -2,7 +2,8 @@
 //!
 //! - [`line`] reads the recording.
 //! - [`translation`] replaces recorded IDs, leases and revisions with those that the group gave out.
-//! - [`members`] sends a request to the member that a real client would choose, and repeats it after a failure.
+//! - [`members`] sends a request to the member that a real client would choose, and repeats it after a
+//!   failure.
 //! - [`watch`] keeps watches open while members fail, as etcd's client does.
 //! - [`regions`] lets the stores split their Regions where the recorded ones were split.
 //! - [`sessions`] keeps leases alive, and lets a second candidate wait in each election.

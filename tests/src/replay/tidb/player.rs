@@ -1,4 +1,5 @@
-//! Replays the recording line by line. A request is sent when the recording has it, and its response is compared at once.
+//! Replays the recording line by line. A request is sent when the recording has it, and its response is
+//! compared at once.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -21,8 +22,8 @@ use super::writes::Writes;
 use crate::replay::tikv::command::number;
 use crate::replay::tikv::shape;
 
-/// Parts of responses that come from the stores, or from the second candidates of this replay. The recording has one
-/// member and one store.
+/// Parts of responses that come from the stores, or from the second candidates of this replay. The recording
+/// has one member and one store.
 const NOT_COMPARED: [&str; 2] = [".stats", "answer.more"];
 
 /// Calls with which TiDB scatters the Regions of a table, and waits for it.
@@ -45,7 +46,7 @@ pub struct TidbPlayer {
     members: Arc<Members>,
     lines: Vec<Line>,
     /// The recorded responses that were not compared yet, by call.
-    answers: HashMap<u32, VecDeque<Line>>,
+    responses: HashMap<u32, VecDeque<Line>>,
     ours: TidbTranslation,
     borders: Borders,
     sessions: Sessions,
@@ -76,10 +77,10 @@ impl TidbPlayer {
     pub async fn new(urls: &[String]) -> Result<TidbPlayer> {
         let members = Members::new(urls)?;
         let lines = line::lines()?;
-        let mut answers: HashMap<u32, VecDeque<Line>> = HashMap::new();
+        let mut responses: HashMap<u32, VecDeque<Line>> = HashMap::new();
         let is_compared = |line: &&Line| line.dir == TidbDirection::ToTidb && !line.is_watch();
         for line in lines.iter().filter(is_compared) {
-            answers.entry(line.call).or_default().push_back(line.clone());
+            responses.entry(line.call).or_default().push_back(line.clone());
         }
         let found = members.ask("pdpb.PD/GetMembers", &json!({})).await?;
         let cluster_id = number(&found["header"]["cluster_id"])?;
@@ -90,7 +91,7 @@ impl TidbPlayer {
             sessions: Sessions::start(&members),
             members,
             lines,
-            answers,
+            responses,
             ours,
             borders: Borders::default(),
             writes: Writes::default(),
@@ -123,8 +124,8 @@ impl TidbPlayer {
     ///
     /// # Errors
     ///
-    /// If an event is missing, a lease ends, or an election has two owners. Differences in the shape of responses are only
-    /// collected in the report.
+    /// If an event is missing, a lease ends, or an election has two owners. Differences in the shape of
+    /// responses are only collected in the report.
     pub async fn play(&mut self, until: usize) -> Result<()> {
         for index in self.progress.load(Ordering::SeqCst)..until.min(self.lines.len()) {
             let line = self.lines[index].clone();
@@ -139,7 +140,7 @@ impl TidbPlayer {
     /// Ends a replay whose lines are all done.
     pub fn finish(mut self) -> Result<TidbReport> {
         ensure!(self.progress.load(Ordering::SeqCst) == self.lines.len(), "lines are left");
-        ensure!(self.answers.values().all(VecDeque::is_empty), "answers are left");
+        ensure!(self.responses.values().all(VecDeque::is_empty), "responses are left");
         self.sessions.ensure_all_live()?;
         for (_, watches) in self.watches.drain() {
             self.report.interruptions.extend(watches.stream.interruptions());
@@ -166,8 +167,11 @@ impl TidbPlayer {
         }
     }
 
-    fn recorded_answer(&mut self, line: &Line) -> Result<Line> {
-        self.answers.get_mut(&line.call).and_then(VecDeque::pop_front).context("an answer in the recording")
+    fn recorded_response(&mut self, line: &Line) -> Result<Line> {
+        self.responses
+            .get_mut(&line.call)
+            .and_then(VecDeque::pop_front)
+            .context("a response in the recording")
     }
 
     fn compare(&mut self, line: &Line, recorded: &Value, ours: &Value) {
@@ -177,7 +181,7 @@ impl TidbPlayer {
     }
 
     async fn ask(&mut self, line: &Line) -> Result<()> {
-        let recorded = self.recorded_answer(line)?;
+        let recorded = self.recorded_response(line)?;
         self.borders.follow(&self.members, self.ours.cluster_id, &recorded.msg).await?;
         let mut request = line.msg.clone();
         let is_etcd = line.rpc.starts_with("etcd");
@@ -199,27 +203,29 @@ impl TidbPlayer {
         if is_etcd && was_interrupted {
             self.interrupted_write(&line.rpc, &request)?;
         }
-        let mut answer = match reply.result {
-            Ok(answer) => answer,
+        let mut response = match reply.result {
+            Ok(response) => response,
             // The interrupted call was carried out.
             Err(_) if was_interrupted && is_write(&line.rpc) => {
                 return self.written(line, &recorded, &request, None).await;
             }
             Err(status) => bail!("refused with {:?} {:?}", status.code(), status.message()),
         };
-        if was_interrupted && line.rpc.ends_with("KV/Txn") && answer["succeeded"] != recorded.msg["succeeded"]
+        if was_interrupted
+            && line.rpc.ends_with("KV/Txn")
+            && response["succeeded"] != recorded.msg["succeeded"]
         {
-            answer = self.carried_out(&request).await?;
+            response = self.carried_out(&request).await?;
         } else if !(was_interrupted && is_write(&line.rpc)) {
-            self.compare(line, &recorded.whole(), &answer);
+            self.compare(line, &recorded.whole(), &response);
         }
-        self.written(line, &recorded, &request, Some(&answer)).await
+        self.written(line, &recorded, &request, Some(&response)).await
     }
 
-    /// Scatters a Region of a new table, or waits until its operator has ended. The recorded cluster had one store, so
-    /// it scattered nothing. Here, every Region must be scattered in the end.
+    /// Scatters a Region of a new table, or waits until its operator has ended. The recorded cluster had one
+    /// store, so it scattered nothing. Here, every Region must be scattered in the end.
     async fn scatter(&mut self, line: &Line) -> Result<()> {
-        self.answers.entry(line.call).or_default().pop_front();
+        self.responses.entry(line.call).or_default().pop_front();
         let is_scatter = line.rpc == SCATTER[0];
         if is_scatter {
             // TiDB asked the stores to split the Regions. The first response that shows them follows later.
@@ -238,38 +244,38 @@ impl TidbPlayer {
             json!({"header": header, "region_id": region.to_string()})
         };
         eventually("a scattered Region", TIMEOUT, async || {
-            let answer = self.members.ask(&line.rpc, &request).await?;
+            let response = self.members.ask(&line.rpc, &request).await?;
             let is_done = if is_scatter {
-                answer["finished_percentage"] == "100"
+                response["finished_percentage"] == "100"
             } else {
-                answer["status"] != "RUNNING"
+                response["status"] != "RUNNING"
             };
-            ensure!(is_done, "{answer}");
+            ensure!(is_done, "{response}");
             Ok(())
         })
         .await
     }
 
-    /// Learns from a response, and remembers writes. No answer means that the write was carried out before.
+    /// Learns from a response, and remembers writes. No response means that the write was carried out before.
     async fn written(
         &mut self,
         line: &Line,
         recorded: &Line,
         request: &Value,
-        answer: Option<&Value>,
+        response: Option<&Value>,
     ) -> Result<()> {
-        let revision = answer.and_then(|answer| number(&answer["header"]["revision"]).ok());
+        let revision = response.and_then(|response| number(&response["header"]["revision"]).ok());
         if let (Some(recorded), Some(ours)) = (recorded.revision, revision) {
             self.ours.learn_revision(recorded, ours);
         }
-        match (line.rpc.as_str(), answer) {
-            ("pdpb.PD/Tso", Some(answer)) => {
-                let timestamp = number(&answer["timestamp"]["physical"])? << 18;
-                ensure!(timestamp >= self.ours.timestamp, "timestamps go back: {answer}");
+        match (line.rpc.as_str(), response) {
+            ("pdpb.PD/Tso", Some(response)) => {
+                let timestamp = number(&response["timestamp"]["physical"])? << 18;
+                ensure!(timestamp >= self.ours.timestamp, "timestamps go back: {response}");
                 self.ours.timestamp = timestamp;
             }
-            ("etcdserverpb.Lease/LeaseGrant", Some(answer)) => {
-                let lease = number(&answer["ID"])?.cast_signed();
+            ("etcdserverpb.Lease/LeaseGrant", Some(response)) => {
+                let lease = number(&response["ID"])?.cast_signed();
                 self.ours.learn_lease(number(&recorded.msg["ID"])?.cast_signed(), lease);
                 self.sessions.add(lease);
             }
@@ -280,7 +286,7 @@ impl TidbPlayer {
                 }
             }
             ("etcdserverpb.KV/Put", Some(_)) => self.acknowledge(revision, request)?,
-            ("etcdserverpb.KV/DeleteRange", Some(answer)) if answer.get("deleted").is_some() => {
+            ("etcdserverpb.KV/DeleteRange", Some(response)) if response.get("deleted").is_some() => {
                 // Recorded ranges have one key each, if they have a watch. Its event names the key.
                 if request.get("range_end").is_none() {
                     self.acknowledge(revision, request)?;
@@ -289,7 +295,7 @@ impl TidbPlayer {
                     self.writes.interrupted(bytes(&request["key"])?, end);
                 }
             }
-            ("etcdserverpb.KV/Txn", Some(answer)) if answer["succeeded"] == true => {
+            ("etcdserverpb.KV/Txn", Some(response)) if response["succeeded"] == true => {
                 for put in request["success"].as_array().into_iter().flatten() {
                     let put = &put["request_put"];
                     self.acknowledge(revision, put)?;
@@ -340,7 +346,7 @@ impl TidbPlayer {
     }
 
     async fn http(&mut self, line: &Line) -> Result<()> {
-        let recorded = self.recorded_answer(line)?;
+        let recorded = self.recorded_response(line)?;
         let parsed: Value = serde_json::from_str(&recorded.text).unwrap_or_default();
         self.borders.follow(&self.members, self.ours.cluster_id, &parsed).await?;
         let (method, path) = line.rpc.split_once(' ').context("a method")?;

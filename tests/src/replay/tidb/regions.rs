@@ -22,9 +22,9 @@ pub struct Borders {
 
 impl Borders {
     /// Splits the real Regions at the borders of all Regions in a recorded response.
-    pub async fn follow(&mut self, members: &Arc<Members>, cluster_id: u64, answer: &Value) -> Result<()> {
+    pub async fn follow(&mut self, members: &Arc<Members>, cluster_id: u64, response: &Value) -> Result<()> {
         let mut found = BTreeSet::new();
-        self.collect(answer, &mut found)?;
+        self.collect(response, &mut found)?;
         let new: Vec<Vec<u8>> = found.into_iter().filter(|key| !self.keys.contains(key)).collect();
         if !new.is_empty() {
             split(members, cluster_id, &new).await?;
@@ -35,14 +35,16 @@ impl Borders {
 
     /// Returns the ID of the real Region that has the start key of the recorded one.
     pub async fn id(&self, members: &Arc<Members>, cluster_id: u64, recorded: u64) -> Result<u64> {
-        let start =
-            self.starts.get(&recorded).with_context(|| format!("no answer so far has Region {recorded}"))?;
+        let start = self
+            .starts
+            .get(&recorded)
+            .with_context(|| format!("no response so far has Region {recorded}"))?;
         Ok(region_at(members, cluster_id, start).await?.0)
     }
 
     /// Collects the keys of Regions: base64 in messages, and hexadecimal in HTTP responses.
-    fn collect(&mut self, answer: &Value, found: &mut BTreeSet<Vec<u8>>) -> Result<()> {
-        match answer {
+    fn collect(&mut self, response: &Value, found: &mut BTreeSet<Vec<u8>>) -> Result<()> {
+        match response {
             Value::Array(items) => items.iter().try_for_each(|item| self.collect(item, found)),
             Value::Object(fields) => {
                 let key = |name: &str, is_http: bool| match fields.get(name).and_then(Value::as_str) {
@@ -88,8 +90,8 @@ async fn split(members: &Arc<Members>, cluster_id: u64, keys: &[Vec<u8>]) -> Res
 /// Returns ID and start key of the Region with this key.
 async fn region_at(members: &Arc<Members>, cluster_id: u64, key: &[u8]) -> Result<(u64, Vec<u8>)> {
     let request = json!({"header": {"cluster_id": cluster_id.to_string()}, "region_key": BASE64.encode(key)});
-    let answer = members.ask("pdpb.PD/GetRegion", &request).await?;
-    let region = &answer["region"];
-    let id = region["id"].as_str().with_context(|| format!("no Region: {answer}"))?;
+    let response = members.ask("pdpb.PD/GetRegion", &request).await?;
+    let region = &response["region"];
+    let id = region["id"].as_str().with_context(|| format!("no Region: {response}"))?;
     Ok((id.parse()?, BASE64.decode(region["start_key"].as_str().unwrap_or_default())?))
 }

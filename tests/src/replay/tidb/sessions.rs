@@ -86,13 +86,13 @@ async fn keep_alive(members: Arc<Members>, shared: Arc<SessionState>) {
         let leases = shared.leases.lock().clone();
         let Ok(mut call) = members.call("etcdserverpb.Lease/LeaseKeepAlive") else { return };
         for lease in leases {
-            let answer = call.ask(&json!({"ID": lease.to_string()})).await;
-            let lives = answer
+            let response = call.ask(&json!({"ID": lease.to_string()})).await;
+            let lives = response
                 .as_ref()
-                .is_ok_and(|reply| reply.result.as_ref().is_ok_and(|answer| answer.get("TTL").is_some()));
+                .is_ok_and(|reply| reply.result.as_ref().is_ok_and(|response| response.get("TTL").is_some()));
             // The replay may have revoked the lease meanwhile. Then it does not count as lost.
             if !lives && shared.leases.lock().remove(&lease) {
-                shared.lost.lock().push(format!("{lease:x}: {answer:?}"));
+                shared.lost.lock().push(format!("{lease:x}: {response:?}"));
             }
         }
     }
@@ -146,7 +146,7 @@ async fn campaign(
         let _ = stream.send(crate::replay::dynamic::from_json(&rpc.request, &request)?).await;
         stream.close();
         match stream.next().await {
-            Some(crate::replay::dynamic::StreamEvent::Answer(won)) => {
+            Some(crate::replay::dynamic::StreamEvent::Response(won)) => {
                 has_won.store(true, Ordering::SeqCst);
                 return Ok(crate::replay::dynamic::to_json(&won)?["leader"].clone());
             }

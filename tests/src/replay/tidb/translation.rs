@@ -43,7 +43,8 @@ impl TidbTranslation {
         self.leases.get(&recorded).copied().with_context(|| format!("lease {recorded} was never granted"))
     }
 
-    /// The revision that was the newest one when the recorded one was. Clients also ask for the revision after that.
+    /// The revision that was the newest one when the recorded one was. Clients also ask for the revision
+    /// after that.
     fn revision(&self, recorded: u64) -> Result<u64> {
         if recorded == 0 {
             return Ok(0);

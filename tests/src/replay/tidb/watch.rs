@@ -1,5 +1,5 @@
-//! One stream of watches, of etcd or of MetaStorage. If its member fails, the watches go on at the next member, after the
-//! last event that arrived. etcd's client does the same.
+//! One stream of watches, of etcd or of MetaStorage. If its member fails, the watches go on at the next
+//! member, after the last event that arrived. etcd's client does the same.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -176,8 +176,8 @@ impl Task {
                     }
                 },
                 event = stream.next() => match event {
-                    Some(StreamEvent::Answer(answer)) => {
-                        self.receive(&to_json(&answer)?, &mut creating)?;
+                    Some(StreamEvent::Response(response)) => {
+                        self.receive(&to_json(&response)?, &mut creating)?;
                         self.shared.changed.notify_waiters();
                     }
                     Some(StreamEvent::End(status)) => anyhow::bail!("{:?} {}", status.code(), status.message()),
@@ -199,18 +199,18 @@ impl Task {
         };
         stream.send(from_json(&self.rpc.request, &message)?).await?;
         if !self.rpc.client_streams {
-            // The server answers only after the client has closed its side.
+            // The server responds only after the client has closed its side.
             stream.close();
         }
         Ok(())
     }
 
-    fn receive(&self, answer: &Value, creating: &mut VecDeque<usize>) -> Result<()> {
-        ensure!(answer["header"].get("error").is_none(), "{answer}");
-        let revision = answer["header"].get("revision").map_or(Ok(0), number)?;
-        let id = answer.get("watch_id").map_or(Ok(0), number)?;
+    fn receive(&self, response: &Value, creating: &mut VecDeque<usize>) -> Result<()> {
+        ensure!(response["header"].get("error").is_none(), "{response}");
+        let revision = response["header"].get("revision").map_or(Ok(0), number)?;
+        let id = response.get("watch_id").map_or(Ok(0), number)?;
         let mut watches = self.shared.watches.lock();
-        if answer["created"] == true {
+        if response["created"] == true {
             let watch = &mut watches[creating.pop_front().context("a watch that nobody created")?];
             (watch.id, watch.created) = (Some(id), true);
             if watch.next_revision == 0 {
@@ -221,12 +221,12 @@ impl Task {
         }
         let is_only = !self.rpc.client_streams;
         let watch = watches.iter_mut().find(|watch| !watch.canceled && (is_only || watch.id == Some(id)));
-        let watch = watch.with_context(|| format!("an answer for no watch: {answer}"))?;
-        if answer["canceled"] == true {
-            ensure!(watch.is_canceling, "a watch was ended by the server: {answer}");
+        let watch = watch.with_context(|| format!("a response for no watch: {response}"))?;
+        if response["canceled"] == true {
+            ensure!(watch.is_canceling, "a watch was ended by the server: {response}");
             watch.canceled = true;
         }
-        for event in answer["events"].as_array().into_iter().flatten() {
+        for event in response["events"].as_array().into_iter().flatten() {
             watch.next_revision = number(&event["kv"]["mod_revision"])? + 1;
             watch.events.push(event.clone());
         }

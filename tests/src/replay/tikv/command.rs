@@ -63,43 +63,45 @@ impl Action {
 ///
 /// # Errors
 ///
-/// If the response has an error, lacks a part of a command, or has a command that the simulated stores do not support.
-pub fn read(answer: &Value) -> Result<Option<Command>> {
-    // Each store has its own stream, so the first report of a new leader can overtake the last one of the old leader.
-    if answer["header"]["error"]["message"].as_str().is_some_and(|error| error.contains("is stale: term")) {
+/// If the response has an error, lacks a part of a command, or has a command that the simulated stores do not
+/// support.
+pub fn read(response: &Value) -> Result<Option<Command>> {
+    // Each store has its own stream, so the first report of a new leader can overtake the last one of the old
+    // leader.
+    if response["header"]["error"]["message"].as_str().is_some_and(|error| error.contains("is stale: term")) {
         return Ok(None);
     }
-    ensure!(answer["header"].get("error").is_none(), "an error on the heartbeat stream: {answer}");
+    ensure!(response["header"].get("error").is_none(), "an error on the heartbeat stream: {response}");
     let known = ["change_peer", "change_peer_v2", "transfer_leader", "split_region"];
-    let fields = answer.as_object().context("an answer")?;
+    let fields = response.as_object().context("a response")?;
     let actions: Vec<&str> = known.into_iter().filter(|name| fields.contains_key(*name)).collect();
     let action = match actions.as_slice() {
         [] if fields.keys().all(|name| name == "header") => return Ok(None),
-        [] => bail!("a command without an action: {answer}"),
-        ["change_peer"] => Action::ChangePeers(vec![change(&answer["change_peer"])?]),
+        [] => bail!("a command without an action: {response}"),
+        ["change_peer"] => Action::ChangePeers(vec![change(&response["change_peer"])?]),
         ["change_peer_v2"] => {
-            let changes = answer["change_peer_v2"]["changes"].as_array().into_iter().flatten();
+            let changes = response["change_peer_v2"]["changes"].as_array().into_iter().flatten();
             Action::ChangePeers(changes.map(change).collect::<Result<_>>()?)
         }
         ["transfer_leader"] => {
-            let transfer = &answer["transfer_leader"];
+            let transfer = &response["transfer_leader"];
             let many = transfer["peers"].as_array().into_iter().flatten();
             let candidates: Result<Vec<u64>> =
                 std::iter::once(&transfer["peer"]).chain(many).map(|p| number(&p["id"])).collect();
             Action::TransferLeader(candidates?)
         }
         ["split_region"] => {
-            let split = &answer["split_region"];
-            ensure!(split["policy"] == "USEKEY", "a split of an unknown policy: {answer}");
+            let split = &response["split_region"];
+            ensure!(split["policy"] == "USEKEY", "a split of an unknown policy: {response}");
             let keys = split["keys"].as_array().into_iter().flatten().map(line::key);
             Action::Split(keys.collect::<Result<_>>()?)
         }
-        several => bail!("a store carries out one action only, here are {several:?}: {answer}"),
+        several => bail!("a store carries out one action only, here are {several:?}: {response}"),
     };
     Ok(Some(Command {
-        region_id: number(&answer["region_id"]).with_context(|| answer.to_string())?,
-        epoch: epoch(&answer["region_epoch"]),
-        target: number(&answer["target_peer"]["id"]).with_context(|| answer.to_string())?,
+        region_id: number(&response["region_id"]).with_context(|| response.to_string())?,
+        epoch: epoch(&response["region_epoch"]),
+        target: number(&response["target_peer"]["id"]).with_context(|| response.to_string())?,
         action,
     }))
 }
@@ -143,11 +145,11 @@ mod tests {
 
     #[test]
     fn every_recorded_command_is_understood() {
-        let answers = lines()
+        let responses = lines()
             .unwrap()
             .into_iter()
             .filter(|l| l.rpc == "pdpb.PD/RegionHeartbeat" && l.dir == TikvDirection::ToStore);
-        let commands: Vec<_> = answers.map(|line| read(&line.msg).unwrap()).collect();
+        let commands: Vec<_> = responses.map(|line| read(&line.msg).unwrap()).collect();
         assert_eq!(commands.iter().filter(|c| c.is_none()).count(), 4, "keepalives");
         let kinds = |field| commands.iter().flatten().filter(|c| c.action.field() == field).count();
         assert_eq!((kinds("change_peer_v2"), kinds("transfer_leader"), kinds("split_region")), (15, 6, 1));

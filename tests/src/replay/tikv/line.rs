@@ -41,16 +41,17 @@ pub enum TikvDirection {
     ToStore,
 }
 
-/// Reads the recording. Its 519 lines cover the start of three stores, and a load that makes them request 19 splits.
+/// Reads the recording. Its 519 lines cover the start of three stores, and a load that makes them request 19
+/// splits.
 pub fn lines() -> Result<Vec<RecordedMessage>> {
     let mut lines = record::lines("tikv.jsonl")?;
     join_trimmed_polls(&mut lines);
     Ok(lines)
 }
 
-/// Repairs calls that lost a message when repeated polls were removed from the recording. In one place, only the
-/// request of one call and the response of the next call remained. Such a response now belongs to the last open call of
-/// the same store and RPC.
+/// Repairs calls that lost a message when repeated polls were removed from the recording. In one place, only
+/// the request of one call and the response of the next call remained. Such a response now belongs to the
+/// last open call of the same store and RPC.
 fn join_trimmed_polls(lines: &mut [RecordedMessage]) {
     let mut open: Vec<(u64, String, String)> = Vec::new();
     let mut streams = HashSet::new();
@@ -76,7 +77,8 @@ fn join_trimmed_polls(lines: &mut [RecordedMessage]) {
     }
 }
 
-/// Returns the keys at which Regions were split, in ascending order, for the line number of each request for a split.
+/// Returns the keys at which Regions were split, in ascending order, for the line number of each request for
+/// a split.
 ///
 /// # Errors
 ///
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_has_a_request() {
+    fn every_response_has_a_request() {
         let mut open = std::collections::HashSet::new();
         for line in lines().unwrap() {
             let fits = match line.dir {

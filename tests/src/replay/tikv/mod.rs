@@ -7,8 +7,8 @@
 //! - [`translation`] replaces recorded IDs, and [`voices`] has the connections.
 //! - [`player`] runs the replay.
 //!
-//! The model splits a Region or changes its peers only after the server has commanded it, or has allocated the IDs for
-//! it. The recorded messages are templates for the messages of the stores.
+//! The model splits a Region or changes its peers only after the server has commanded it, or has allocated
+//! the IDs for it. The recorded messages are templates for the messages of the stores.
 
 pub mod command;
 pub mod line;

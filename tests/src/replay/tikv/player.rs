@@ -1,8 +1,9 @@
 //! Replays the recording line by line over real connections.
 //!
-//! Requests keep their recorded content, except for cluster ID, IDs, revisions and times, which are those of the server
-//! under test. Region heartbeats come from the model of the Regions. Some lines are consequences of commands that only
-//! tikv/pd gave, because its keyspaces make it split the first Region. Such lines are skipped and counted.
+//! Requests keep their recorded content, except for cluster ID, IDs, revisions and times, which are those of
+//! the server under test. Region heartbeats come from the model of the Regions. Some lines are consequences
+//! of commands that only tikv/pd gave, because its keyspaces make it split the first Region. Such lines are
+//! skipped and counted.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -21,13 +22,14 @@ use crate::replay::dynamic::{from_json, to_json};
 
 /// Longest time until PD has given every Region three voters, or has balanced the leaders.
 const SETTLED_WITHIN: Duration = Duration::from_secs(240);
-/// Interval of heartbeats while the player waits. The recorded stores sent one every 2 s, and their Regions every 5 s.
+/// Interval of heartbeats while the player waits. The recorded stores sent one every 2 s, and their Regions
+/// every 5 s.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
 /// Interval at which the player checks for commands while it waits.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// Most stale commands that may arrive for the previous epoch or leader of a Region. A command may cross with the
-/// heartbeat that makes it stale, and PD repeats a command while it waits for the effect. More stale commands mean that
-/// PD ignores the heartbeats.
+/// Most stale commands that may arrive for the previous epoch or leader of a Region. A command may cross with
+/// the heartbeat that makes it stale, and PD repeats a command while it waits for the effect. More stale
+/// commands mean that PD ignores the heartbeats.
 const CROSSINGS_PER_CHANGE: u32 = 2;
 /// Raft term of the first leader of a TiKV cluster's first Region.
 const FIRST_TERM: u64 = 6;
@@ -61,7 +63,8 @@ pub struct TikvPlayer {
     splits: HashMap<u64, Split>,
     /// Region IDs after the last split of each recorded Region, from left to right.
     pieces: HashMap<u64, Vec<u64>>,
-    /// Epoch and leader of each Region before its last change, and the number of commands that still arrived for them.
+    /// Epoch and leader of each Region before its last change, and the number of commands that still arrived
+    /// for them.
     left_behind: HashMap<u64, (Epoch, u64, u32)>,
     /// Source names of the MetaStorage reads in progress, by call.
     reads: HashMap<u64, String>,
@@ -101,13 +104,13 @@ impl TikvPlayer {
         })
     }
 
-    /// Replays all lines. Then it keeps sending heartbeats until every Region has three voters and the leaders are
-    /// balanced. In the recording, this took minutes between the lines.
+    /// Replays all lines. Then it keeps sending heartbeats until every Region has three voters and the
+    /// leaders are balanced. In the recording, this took minutes between the lines.
     ///
     /// # Errors
     ///
-    /// If the server rejects a request, ends a stream, gives a command that a store must refuse, or does not create the
-    /// replicas. Differences in the shape of responses are only collected in the report.
+    /// If the server rejects a request, ends a stream, gives a command that a store must refuse, or does not
+    /// create the replicas. Differences in the shape of responses are only collected in the report.
     pub async fn play(mut self) -> Result<(TikvReport, Regions)> {
         let lines = std::mem::take(&mut self.lines);
         let mut replicated = false;
@@ -118,7 +121,8 @@ impl TikvPlayer {
                 replicated = true;
             }
             self.line(line).await.with_context(|| format!("n {} {} {:?}", line.n, line.rpc, line.dir))?;
-            // Between the request for the IDs of a split and the split itself, a store makes no other changes.
+            // Between the request for the IDs of a split and the split itself, a store makes no other
+            // changes.
             if self.splits.is_empty() {
                 self.obey().await.with_context(|| format!("after n {}", line.n))?;
             }
@@ -143,8 +147,9 @@ impl TikvPlayer {
         Ok(())
     }
 
-    /// Whether a line must be skipped. The first split was a command of tikv/pd, so the request for its IDs and its
-    /// report are skipped. Recorded commands are skipped as well, because the server under test gives its own.
+    /// Whether a line must be skipped. The first split was a command of tikv/pd, so the request for its IDs
+    /// and its report are skipped. Recorded commands are skipped as well, because the server under test gives
+    /// its own.
     fn is_consequence_of_a_foreign_command(&self, line: &RecordedMessage) -> bool {
         match (line.rpc.as_str(), line.dir) {
             ("pdpb.PD/RegionHeartbeat", TikvDirection::ToStore) => true,
@@ -200,41 +205,41 @@ impl TikvPlayer {
     }
 
     async fn hear(&mut self, line: &RecordedMessage) -> Result<()> {
-        let answer = self.voices.hear(line.call).await?;
+        let response = self.voices.hear(line.call).await?;
         if let Some(split) = self.splits.remove(&line.call) {
-            self.split(&split, &answer).await.with_context(|| answer.to_string())?;
+            self.split(&split, &response).await.with_context(|| response.to_string())?;
         }
-        let found = shape::differences(&line.msg, &answer);
+        let found = shape::differences(&line.msg, &response);
         self.report
             .differences
             .extend(found.into_iter().map(|it| format!("n {} {}: {it}", line.n, line.rpc)));
         match line.rpc.as_str() {
-            "pdpb.PD/AllocID" => self.ours.learn_id(number(&line.msg["id"])?, number(&answer["id"])?)?,
-            "pdpb.PD/Tso" => self.timestamp(line, &answer)?,
+            "pdpb.PD/AllocID" => self.ours.learn_id(number(&line.msg["id"])?, number(&response["id"])?)?,
+            "pdpb.PD/Tso" => self.timestamp(line, &response)?,
             "meta_storagepb.MetaStorage/Get" => {
                 let source = self.reads.remove(&line.call).context("a read")?;
-                let revision = |answer: &Value| number(&answer["header"]["revision"]);
-                self.ours.learn_revision(&line.who, &source, revision(&line.msg)?, revision(&answer)?);
+                let revision = |response: &Value| number(&response["header"]["revision"]);
+                self.ours.learn_revision(&line.who, &source, revision(&line.msg)?, revision(&response)?);
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn timestamp(&mut self, line: &RecordedMessage, answer: &Value) -> Result<()> {
-        let part = |name: &str| number(&answer["timestamp"][name]).unwrap_or(0);
+    fn timestamp(&mut self, line: &RecordedMessage, response: &Value) -> Result<()> {
+        let part = |name: &str| number(&response["timestamp"][name]).unwrap_or(0);
         let timestamp = (part("physical"), part("logical"));
         ensure!(timestamp > self.last_timestamp, "{timestamp:?} after {:?}", self.last_timestamp);
-        ensure!(answer["count"] == line.msg["count"], "{answer} for {}", line.msg);
+        ensure!(response["count"] == line.msg["count"], "{response} for {}", line.msg);
         self.last_timestamp = timestamp;
         Ok(())
     }
 
     /// Executes the commands that have arrived on the heartbeat streams.
     async fn obey(&mut self) -> Result<()> {
-        while let Some((who, answer)) = self.voices.next_command()? {
-            if let Some(command) = command::read(&answer)? {
-                self.obey_one(&who, &command).await.with_context(|| answer.to_string())?;
+        while let Some((who, response)) = self.voices.next_command()? {
+            if let Some(command) = command::read(&response)? {
+                self.obey_one(&who, &command).await.with_context(|| response.to_string())?;
             }
         }
         Ok(())
@@ -248,8 +253,8 @@ impl TikvPlayer {
         }
         *self.report.commands.entry(command.action.field()).or_default() += 1;
         self.left_behind.insert(region.id, (region.epoch, region.leader, 0));
-        // A changed Region sends heartbeats at once. In the first one the new peers are still pending, in the second
-        // one they are not.
+        // A changed Region sends heartbeats at once. In the first one the new peers are still pending, in the
+        // second one they are not.
         let catching_up: Vec<u64> = match &command.action {
             Action::Split(keys) => return self.split_on_command(&region, keys).await,
             Action::ChangePeers(changes) => {
@@ -266,8 +271,8 @@ impl TikvPlayer {
         self.heartbeat(region.id, &[], None).await
     }
 
-    /// Accepts a command that does not fit the Region only if it fits the Region before its last change. Then it was
-    /// already on its way.
+    /// Accepts a command that does not fit the Region only if it fits the Region before its last change. Then
+    /// it was already on its way.
     fn crossed(&mut self, command: &Command, region: &Region) -> Result<()> {
         let Some((epoch, leader, count)) = self.left_behind.get_mut(&region.id) else {
             bail!("a command that never fitted: {command:?}, the Region is {region:?}");
@@ -286,21 +291,22 @@ impl TikvPlayer {
         Ok(())
     }
 
-    /// Executes a split that PD commanded: requests the IDs, splits the Region and reports it, as for a split by size.
+    /// Executes a split that PD commanded: requests the IDs, splits the Region and reports it, as for a split
+    /// by size.
     async fn split_on_command(&mut self, region: &Region, keys: &[Vec<u8>]) -> Result<()> {
         let who = self.ours.name_of(region.leader_store()?)?;
         let request = json!({"region": region.meta(), "split_count": keys.len()});
-        let answer = self.ask(&who, "pdpb.PD/AskBatchSplit", request).await?;
+        let response = self.ask(&who, "pdpb.PD/AskBatchSplit", request).await?;
         let split = Split { region_id: region.id, keys: keys.to_vec(), recorded_parent: 0 };
-        self.split(&split, &answer).await?;
+        self.split(&split, &response).await?;
         let regions = self.metas(&self.pieces[&0])?;
         self.ask(&who, "pdpb.PD/ReportBatchSplit", json!({"regions": regions})).await?;
         Ok(())
     }
 
-    async fn split(&mut self, split: &Split, answer: &Value) -> Result<()> {
+    async fn split(&mut self, split: &Split, response: &Value) -> Result<()> {
         let before = self.regions.get(split.region_id)?.clone();
-        let grants = answer["ids"].as_array().into_iter().flatten().map(|ids| {
+        let grants = response["ids"].as_array().into_iter().flatten().map(|ids| {
             let peers = ids["new_peer_ids"].as_array().into_iter().flatten().map(number);
             Ok(Grant { region_id: number(&ids["new_region_id"])?, peer_ids: peers.collect::<Result<_>>()? })
         });
@@ -342,8 +348,8 @@ impl TikvPlayer {
         Ok(())
     }
 
-    /// Sends a Region's heartbeat on the stream of its leader's store. The counters come from the template, everything
-    /// else from the model.
+    /// Sends a Region's heartbeat on the stream of its leader's store. The counters come from the template,
+    /// everything else from the model.
     async fn heartbeat(&self, region_id: u64, pending: &[u64], template: Option<&Value>) -> Result<()> {
         let region = self.regions.get(region_id)?;
         let pending: Vec<Value> = pending.iter().filter_map(|id| region.peer(*id)).map(Peer::json).collect();
@@ -405,9 +411,9 @@ impl TikvPlayer {
     async fn ask(&mut self, who: &str, name: &str, mut request: Value) -> Result<Value> {
         request["header"] = self.ours.header();
         let message = from_json(&self.voices.wire().rpc(name)?.request, &request)?;
-        let answer = self.voices.ask(who, name, message).await?;
-        ensure!(answer["header"].get("error").is_none(), "{name} with {request}: {answer}");
-        Ok(answer)
+        let response = self.voices.ask(who, name, message).await?;
+        ensure!(response["header"].get("error").is_none(), "{name} with {request}: {response}");
+        Ok(response)
     }
 }
 

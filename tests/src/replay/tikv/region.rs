@@ -1,7 +1,7 @@
 //! A small model of Regions and their peers, which splits and changes them as TiKV does.
 //!
-//! It rejects commands that TiKV would refuse, and commands that would harm a Region. So a wrong command fails the
-//! replay.
+//! It rejects commands that TiKV would refuse, and commands that would harm a Region. So a wrong command
+//! fails the replay.
 
 use std::collections::BTreeMap;
 
@@ -120,8 +120,8 @@ impl Regions {
         (most - least >= 2).then(|| format!("leaders by store: {led:?}"))
     }
 
-    /// Splits a Region at `keys`. New Regions get the left parts, and the old ID keeps the rightmost part. Returns the
-    /// IDs from left to right.
+    /// Splits a Region at `keys`. New Regions get the left parts, and the old ID keeps the rightmost part.
+    /// Returns the IDs from left to right.
     ///
     /// # Errors
     ///
@@ -165,7 +165,8 @@ impl Regions {
         Ok(pieces)
     }
 
-    /// Executes a command for the current epoch and leader. Splits are not executed here, because they need IDs first.
+    /// Executes a command for the current epoch and leader. Splits are not executed here, because they need
+    /// IDs first.
     ///
     /// # Errors
     ///
@@ -220,7 +221,8 @@ impl Region {
         self.peers.iter().find(|peer| peer.store_id == store_id)
     }
 
-    /// Returns the store of the leader. Fails only if the model is inconsistent, because the leader is always a peer.
+    /// Returns the store of the leader. Fails only if the model is inconsistent, because the leader is always
+    /// a peer.
     pub fn leader_store(&self) -> Result<u64> {
         Ok(self.peer(self.leader).with_context(|| format!("{self:?} has no leader"))?.store_id)
     }
@@ -237,8 +239,8 @@ impl Region {
         })
     }
 
-    /// One change is applied directly, several enter a joint state, and an empty list leaves it. `conf_ver` increases
-    /// by the number of changed peers.
+    /// One change is applied directly, several enter a joint state, and an empty list leaves it. `conf_ver`
+    /// increases by the number of changed peers.
     fn change_peers(&mut self, changes: &[PeerChange]) -> Result<()> {
         let joint = self.peers.iter().any(|p| matches!(p.role, Role::IncomingVoter | Role::DemotingVoter));
         ensure!(joint == changes.is_empty(), "joint is {joint}, and {} changes come", changes.len());

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// Fields whose presence depends on the moment of the request, because JSON omits them while they are zero or empty. The
-/// replays of gRPC and HTTP compare them on a cluster that stands still.
+/// Fields whose presence depends on the moment of the request, because JSON omits them while they are zero or
+/// empty. The replays of gRPC and HTTP compare them on a cluster that stands still.
 const DECIDED_BY_TIME: &[&str] = &[
     // How soon a store is Serving, and when it has sent its first heartbeat.
     "node_state",

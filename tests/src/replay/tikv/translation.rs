@@ -26,8 +26,8 @@ pub struct TikvTranslation {
 }
 
 impl TikvTranslation {
-    /// Prepares a translation for a server with this cluster ID. Times are shifted so that `recorded_start_s` becomes
-    /// the current time.
+    /// Prepares a translation for a server with this cluster ID. Times are shifted so that `recorded_start_s`
+    /// becomes the current time.
     pub fn new(cluster_id: u64, recorded_start_s: u64) -> Result<TikvTranslation> {
         let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
         let clock_shift_s = now - i64::try_from(recorded_start_s)?;
@@ -51,7 +51,7 @@ impl TikvTranslation {
         Ok(())
     }
 
-    /// Records that the server answered with revision `ours` where the recording has `recorded`.
+    /// Records that the server responded with revision `ours` where the recording has `recorded`.
     pub fn learn_revision(&mut self, who: &str, source: &str, recorded: u64, ours: u64) {
         self.revisions.insert((who.to_string(), source.to_string()), (recorded, ours));
     }

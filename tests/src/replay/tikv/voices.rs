@@ -13,7 +13,7 @@ use super::line::RecordedMessage;
 use crate::replay::dynamic::{Connection, DynamicStream, Rpc, StreamEvent, Wire, to_json};
 
 /// Longest wait for a response on a stream.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Sends the messages of all stores and receives the responses.
 #[derive(Debug)]
@@ -59,8 +59,8 @@ impl Voices {
         Ok(())
     }
 
-    /// Sends a message of a recorded call. Uses the stream of the call if it has one. Otherwise it sends a unary
-    /// request as the store `who`.
+    /// Sends a message of a recorded call. Uses the stream of the call if it has one. Otherwise it sends a
+    /// unary request as the store `who`.
     pub async fn say(&mut self, who: &str, line: &RecordedMessage, message: DynamicMessage) -> Result<()> {
         if let Some(opened) = self.streams.get_mut(&line.call) {
             opened.stream.send(message).await?;
@@ -89,21 +89,21 @@ impl Voices {
     /// If the call has an error status, the stream has ended, or the response takes too long.
     pub async fn hear(&mut self, call: u64) -> Result<Value> {
         if let Some(opened) = self.streams.get_mut(&call) {
-            return match tokio::time::timeout(ANSWER_WITHIN, opened.stream.next()).await {
-                Ok(Some(StreamEvent::Answer(answer))) => to_json(&answer),
+            return match tokio::time::timeout(RESPONSE_WITHIN, opened.stream.next()).await {
+                Ok(Some(StreamEvent::Response(response))) => to_json(&response),
                 Ok(ended) => bail!("the stream ended: {ended:?}"),
-                Err(_) => bail!("no answer within {ANSWER_WITHIN:?}"),
+                Err(_) => bail!("no response within {RESPONSE_WITHIN:?}"),
             };
         }
-        let question = self.questions.remove(&call).context("an answer without a question")?;
+        let question = self.questions.remove(&call).context("a response without a question")?;
         to_json(&question.await?.map_err(|status| anyhow!("{status:?}"))?)
     }
 
     /// Sends a unary request as the store `who` that is not in the recording.
     pub async fn ask(&mut self, who: &str, name: &str, request: DynamicMessage) -> Result<Value> {
         let rpc = self.wire.rpc(name)?;
-        let answer = self.connection(who).await?.ask(&rpc, request).await;
-        to_json(&answer.map_err(|status| anyhow!("{name} of {who}: {status:?}"))?)
+        let response = self.connection(who).await?.ask(&rpc, request).await;
+        to_json(&response.map_err(|status| anyhow!("{name} of {who}: {status:?}"))?)
     }
 
     /// Sends a message on the heartbeat stream of the store `who`.
@@ -121,8 +121,8 @@ impl Voices {
     pub fn next_command(&mut self) -> Result<Option<(String, Value)>> {
         for opened in self.streams.values_mut().filter(|opened| opened.is_heartbeats()) {
             match opened.stream.try_next() {
-                Some(StreamEvent::Answer(answer)) => {
-                    return Ok(Some((opened.who.clone(), to_json(&answer)?)));
+                Some(StreamEvent::Response(response)) => {
+                    return Ok(Some((opened.who.clone(), to_json(&response)?)));
                 }
                 Some(StreamEvent::End(status)) => {
                     bail!("the heartbeat stream of {} ended: {status:?}", opened.who)
@@ -156,6 +156,6 @@ impl Voices {
 
 impl Opened {
     fn is_heartbeats(&self) -> bool {
-        self.rpc.answer.full_name() == "pdpb.RegionHeartbeatResponse"
+        self.rpc.response.full_name() == "pdpb.RegionHeartbeatResponse"
     }
 }

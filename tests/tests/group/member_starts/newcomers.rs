@@ -1,5 +1,5 @@
-//! Starts and exits of members: what a new member reports while it waits, which group it must not join, and which
-//! member must not continue.
+//! Starts and exits of members: what a new member reports while it waits, which group it must not join, and
+//! which member must not continue.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
 use tests::membership::{EXIT_NO_RESTART, ends, group_is, join, leader, leader_url, roles_at};
 use tonic::Code;
 
-/// A member that learns that its log is incomplete ends long before this. If it does not learn this, it continues to
-/// run, and the test tries again.
+/// A member that learns that its log is incomplete ends long before this. If it does not learn this, it
+/// continues to run, and the test tries again.
 const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,7 +47,8 @@ async fn a_newcomer_waits_for_a_group_and_begins_none_of_its_own() -> Result<()>
         Ok(())
     })
     .await?;
-    // While the new member waits, it is alive but not ready. It says what it waits for and serves no requests.
+    // While the new member waits, it is alive but not ready. It says what it waits for and serves no
+    // requests.
     let own = cluster.members()[second].client_url();
     for path in ["livez", "pd/api/v2/livez"] {
         let (status, body) = http::request(Method::GET, &format!("{own}/{path}")).await?;
@@ -63,7 +64,7 @@ async fn a_newcomer_waits_for_a_group_and_begins_none_of_its_own() -> Result<()>
             "{path}: {words}"
         );
     }
-    let refused = roles_at(&own).await.err().context("it answers for a group")?;
+    let refused = roles_at(&own).await.err().context("it responds for a group")?;
     ensure!(format!("{refused:#}").contains("server not started"), "{refused:#}");
     // This is an error after which TiCDC repeats a write, and etcd's client also resumes a watch.
     let written = KvClient::connect(own.clone()).await?.put(PutRequest::default()).await;
@@ -92,7 +93,7 @@ async fn a_newcomer_waits_for_a_group_and_begins_none_of_its_own() -> Result<()>
     cluster.start_members()?;
     group_is(&cluster, &["pd-1"], &["pd-2"]).await?;
     // The new member learns that it belongs to the group shortly after the leader.
-    eventually("the learner answers", TIMEOUT, async || {
+    eventually("the learner responds", TIMEOUT, async || {
         let roles = roles_at(&own).await?;
         ensure!(roles.len() == 2, "{roles:?}");
         Ok(())
@@ -121,7 +122,7 @@ async fn members_of_two_clusters_are_not_joined() -> Result<()> {
             EXIT_NO_RESTART,
             &["--join names members of different clusters", &first, &second],
         )?;
-        ensure!(!one.members()[newcomer].data().exists(), "it left a data folder behind");
+        ensure!(!one.members()[newcomer].data().exists(), "it left a data directory behind");
     }
     for cluster in [&one, &other] {
         group_is(cluster, &["pd-1"], &[]).await?;
@@ -158,8 +159,8 @@ async fn a_voter_without_its_log_does_not_vote_again() -> Result<()> {
     }
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
 
-    // The suggested command solves the problem. `pd-ctl` prints the ID with which the command can be repeated without
-    // removing the replacement.
+    // The suggested command solves the problem. `pd-ctl` prints the ID with which the command can be repeated
+    // without removing the replacement.
     let old = id_of(&cluster, "pd-3").await?;
     let (out, hint) = pd_ctl(&first[0], &["member", "delete", "name", "pd-3"]).await?;
     ensure!(out == "Success!\n" && hint.contains(&format!("pd-ctl member delete id {old}")), "{out} {hint}");
@@ -173,24 +174,24 @@ async fn a_voter_without_its_log_does_not_vote_again() -> Result<()> {
     cluster.passed()
 }
 
-/// An old copy of a voter's directory lacks entries that the voter has acknowledged. The leader knows this, and the voter
-/// ends.
+/// An old copy of a voter's directory lacks entries that the voter has acknowledged. The leader knows this,
+/// and the voter ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_copy_of_a_data_folder_does_not_go_on() -> Result<()> {
+async fn an_old_copy_of_a_data_directory_does_not_go_on() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
-    // A leader that was elected meanwhile does not know what the voter has acknowledged to the previous one. Then the
-    // test tries again.
+    // A leader that was elected meanwhile does not know what the voter has acknowledged to the previous one.
+    // Then the test tries again.
     for _ in 0..5 {
         let leading = leader(&cluster).await?;
         let (copied, other) = ((leading + 1) % 3, (leading + 2) % 3);
         let data = cluster.members()[copied].data().to_path_buf();
         let copy = data.with_extension("copy");
         stop(&mut cluster, copied)?;
-        copy_folder(&data, &copy)?;
+        copy_directory(&data, &copy)?;
         cluster.member(copied).start()?;
-        answers(&cluster, copied).await?;
+        responds(&cluster, copied).await?;
         // Only the leader and this member acknowledge the next write.
         cluster.member(other).kill()?;
         let name = cluster.members()[copied].name().to_string();
@@ -202,7 +203,7 @@ async fn an_old_copy_of_a_data_folder_does_not_go_on() -> Result<()> {
         })
         .await?;
         cluster.member(other).start()?;
-        answers(&cluster, other).await?;
+        responds(&cluster, other).await?;
         cluster.member(copied).kill()?;
         std::fs::remove_dir_all(&data)?;
         std::fs::rename(&copy, &data)?;
@@ -225,15 +226,15 @@ async fn an_old_copy_of_a_data_folder_does_not_go_on() -> Result<()> {
     bail!("it goes on each time")
 }
 
-/// A voter starts with an old copy of its directory, and then the leader dies. The remaining members lack an acknowledged
-/// write, so none of them may become leader.
+/// A voter starts with an old copy of its directory, and then the leader dies. The remaining members lack an
+/// acknowledged write, so none of them may become leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_writes_survive_a_member_with_an_old_copy() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
-    // The leader reaches no other member while the copy replaces the directory. If it steps down in this time, no leader
-    // counts on the copy. Then no data is lost either, and the test tries again.
+    // The leader reaches no other member while the copy replaces the directory. If it steps down in this
+    // time, no leader counts on the copy. Then no data is lost either, and the test tries again.
     for limit in 80..90 {
         let leading = leader(&cluster).await?;
         let (copied, third) = ((leading + 1) % 3, (leading + 2) % 3);
@@ -241,9 +242,9 @@ async fn acknowledged_writes_survive_a_member_with_an_old_copy() -> Result<()> {
         let data = cluster.members()[copied].data().to_path_buf();
         let copy = data.with_extension("copy");
         stop(&mut cluster, copied)?;
-        copy_folder(&data, &copy)?;
+        copy_directory(&data, &copy)?;
         cluster.member(copied).start()?;
-        answers(&cluster, copied).await?;
+        responds(&cluster, copied).await?;
         cluster.member(third).kill()?;
         eventually("a write", TIMEOUT, async || {
             let words = ["config", "set", "leader-schedule-limit", &limit.to_string()];
@@ -258,7 +259,7 @@ async fn acknowledged_writes_survive_a_member_with_an_old_copy() -> Result<()> {
         cluster.member(copied).start()?;
         if cluster.member(copied).process_mut().wait_end(END_TIMEOUT).is_err() {
             cluster.member(third).start()?;
-            answers(&cluster, third).await?;
+            responds(&cluster, third).await?;
             continue;
         }
         cluster.member(leading).kill()?;
@@ -267,11 +268,11 @@ async fn acknowledged_writes_survive_a_member_with_an_old_copy() -> Result<()> {
         ends(&mut cluster, copied, EXIT_NO_RESTART, &["missing from its log"])?;
         let alone = format!("{}/pd/api/v1/leader", cluster.members()[third].client_url());
         let (status, body) =
-            eventually("the third answers", TIMEOUT, async || http::request(Method::GET, &alone).await)
+            eventually("the third responds", TIMEOUT, async || http::request(Method::GET, &alone).await)
                 .await?;
         ensure!(status == StatusCode::SERVICE_UNAVAILABLE, "{status} {}", String::from_utf8_lossy(&body));
         cluster.member(leading).start()?;
-        answers(&cluster, leading).await?;
+        responds(&cluster, leading).await?;
         let config = http::get_json(&format!("{url}/pd/api/v1/config/schedule")).await?;
         ensure!(config["leader-schedule-limit"] == limit, "an acknowledged write was undone: {config}");
         return cluster.passed();
@@ -287,8 +288,8 @@ async fn a_removed_member_is_not_ready() -> Result<()> {
     let leaver = (leader(&cluster).await? + 1) % 3;
     let own = cluster.members()[leaver].client_url();
     let name = cluster.members()[leaver].name().to_string();
-    answers(&cluster, leaver).await?;
-    // The member keeps answering for only three seconds after its removal, so the probes must start before.
+    responds(&cluster, leaver).await?;
+    // The member keeps responding for only three seconds after its removal, so the probes must start before.
     let reported = async |path: &str| {
         eventually("it says that it was removed", TIMEOUT, async || {
             let (status, body) = http::request(Method::GET, &format!("{own}/{path}")).await?;
@@ -327,7 +328,7 @@ fn stop(cluster: &mut Cluster, place: usize) -> Result<()> {
 }
 
 /// Waits until a member reports that it is ready.
-async fn answers(cluster: &Cluster, place: usize) -> Result<()> {
+async fn responds(cluster: &Cluster, place: usize) -> Result<()> {
     let url = format!("{}/readyz", cluster.members()[place].client_url());
     eventually("a member that is ready", TIMEOUT, async || http::get(&url).await.map(|_| ())).await
 }
@@ -348,13 +349,13 @@ async fn pd_ctl(url: &str, words: &[&str]) -> Result<(String, String)> {
     Ok((text(&done.stdout), text(&done.stderr)))
 }
 
-fn copy_folder(from: &Path, to: &Path) -> Result<()> {
+fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
-            copy_folder(&entry.path(), &target)?;
+            copy_directory(&entry.path(), &target)?;
         } else {
             std::fs::copy(entry.path(), &target)?;
         }

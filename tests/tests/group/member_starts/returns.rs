@@ -1,5 +1,6 @@
-//! Members with both `--join` and `--initial-cluster` in a command line that never changes. With it, a member can start
-//! the group, return after its directory was lost, or extend the group. It never starts a second group.
+//! Members with both `--join` and `--initial-cluster` in a command line that never changes. With it, a member
+//! can start the group, return after its directory was lost, or extend the group. It never starts a second
+//! group.
 
 use anyhow::{Result, ensure};
 use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http, ports};
@@ -33,7 +34,7 @@ async fn group_at(url: &str) -> Result<(String, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_folder_was_lost_returns_by_the_same_command_line() -> Result<()> {
+async fn a_member_whose_directory_was_lost_returns_by_the_same_command_line() -> Result<()> {
     let mut cluster = three()?;
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
@@ -68,16 +69,16 @@ async fn a_member_whose_folder_was_lost_returns_by_the_same_command_line() -> Re
     for member in cluster.members() {
         // A new member learns that it belongs to the group shortly after the others.
         let known = async || group_at(&member.client_url()).await;
-        let known = eventually("it answers for its group", TIMEOUT, known).await?;
+        let known = eventually("it responds for its group", TIMEOUT, known).await?;
         ensure!(known == (id.clone(), 5), "{} is elsewhere: {known:?}", member.name());
     }
     cluster.passed()
 }
 
-/// A member that reaches no other waits for all members of `--initial-cluster`. Members that already belong to a group
-/// refuse to start another one.
+/// A member that reaches no other waits for all members of `--initial-cluster`. Members that already belong
+/// to a group refuse to start another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_folder_that_reaches_nobody_begins_no_second_group() -> Result<()> {
+async fn a_lost_directory_that_reaches_nobody_begins_no_second_group() -> Result<()> {
     let mut cluster = three()?;
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
@@ -100,8 +101,8 @@ async fn a_lost_folder_that_reaches_nobody_begins_no_second_group() -> Result<()
     cluster.passed()
 }
 
-/// The member was killed while the group had no leader and so could not add it. Meanwhile, the URLs of `--join` have
-/// become invalid.
+/// The member was killed while the group had no leader and so could not add it. Meanwhile, the URLs of
+/// `--join` have become invalid.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_has_begun_to_join_asks_the_first_members_as_well() -> Result<()> {
     let mut cluster = three()?;
@@ -137,7 +138,8 @@ async fn a_member_that_has_begun_to_join_asks_the_first_members_as_well() -> Res
     cluster.passed()
 }
 
-/// After a move to another network, all addresses have changed at once. Only the command lines have the new ones.
+/// After a move to another network, all addresses have changed at once. Only the command lines have the new
+/// ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_have_all_moved_find_each_other_where_their_command_lines_say() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;

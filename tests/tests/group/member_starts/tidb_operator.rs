@@ -1,5 +1,5 @@
-//! Members with the start script of tidb-operator 1.x. If a data directory has `member/wal`, the script does not change
-//! the command line. Otherwise it asks a discovery service how to start the member.
+//! Members with the start script of tidb-operator 1.x. If a data directory has `member/wal`, the script does
+//! not change the command line. Otherwise it asks a discovery service how to start the member.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ struct Discovery {
 }
 
 impl Discovery {
-    /// The flag with which a pod starts. The last pod that asks begins a group. Any other pod joins the group that the
-    /// first member to answer names.
+    /// The flag with which a pod starts. The last pod that asks begins a group. Any other pod joins the group
+    /// that the first member to respond names.
     async fn flag(&mut self, members: &[Member], pod: usize) -> Result<[String; 2]> {
         self.asked.insert(pod);
         if self.asked.len() == members.len() {
@@ -27,9 +27,9 @@ impl Discovery {
             return Ok(["--initial-cluster".to_owned(), format!("{}={}", own.name(), own.peer_url())]);
         }
         for member in members {
-            let Ok(answer) = members_at(&member.client_url()).await else { continue };
+            let Ok(response) = members_at(&member.client_url()).await else { continue };
             self.asked.remove(&pod);
-            let others = answer["members"].as_array().into_iter().flatten();
+            let others = response["members"].as_array().into_iter().flatten();
             let others = others.filter(|other| other["name"] != members[pod].name());
             let urls: Vec<&str> = others.filter_map(|other| other["client_urls"][0].as_str()).collect();
             return Ok(["--join".to_owned(), urls.join(",")]);
@@ -38,8 +38,8 @@ impl Discovery {
     }
 }
 
-/// Prepares three members without starting them. Also returns the arguments that the script always passes to each of
-/// them.
+/// Prepares three members without starting them. Also returns the arguments that the script always passes to
+/// each of them.
 fn pods() -> Result<(Cluster, Vec<Vec<String>>)> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
     let mut commands = Vec::new();
@@ -56,7 +56,7 @@ fn pods() -> Result<(Cluster, Vec<Vec<String>>)> {
 async fn start(cluster: &mut Cluster, commands: &[Vec<String>]) -> Result<BTreeSet<usize>> {
     let (mut discovery, mut asked) = (Discovery::default(), BTreeSet::new());
     let mut waiting: BTreeSet<usize> = (0..commands.len()).collect();
-    eventually("the discovery service to answer each pod", TIMEOUT, async || {
+    eventually("the discovery service to respond to each pod", TIMEOUT, async || {
         for pod in waiting.clone() {
             let mut arguments = commands[pod].clone();
             if !has_sign(&cluster.members()[pod]) {
@@ -94,10 +94,10 @@ async fn a_group_whose_pods_were_all_killed_comes_back() -> Result<()> {
     group_is(&cluster, &ALL, &[]).await?;
     let first = cluster.members()[0].client_url();
     let members = async || {
-        eventually("an answer of the first member", TIMEOUT, async || members_at(&first).await).await
+        eventually("a response of the first member", TIMEOUT, async || members_at(&first).await).await
     };
     let began = members().await?;
-    eventually("the sign of a member in each data folder", TIMEOUT, async || {
+    eventually("the sign of a member in each data directory", TIMEOUT, async || {
         ensure!(cluster.members().iter().all(has_sign), "it is missing");
         Ok(())
     })
@@ -108,24 +108,24 @@ async fn a_group_whose_pods_were_all_killed_comes_back() -> Result<()> {
     ensure!(asked.is_empty(), "pods {asked:?} count as new");
     group_is(&cluster, &ALL, &[]).await?;
 
-    // Older data directories lack this sign. Then the script asks the discovery service, which needs the response of a member
-    // while two of three members do not run.
+    // Older data directories lack this sign. Then the script asks the discovery service, which needs the
+    // response of a member while two of three members do not run.
     kill(&mut cluster)?;
     for member in cluster.members() {
         std::fs::remove_dir_all(member.data().join("member"))?;
     }
     cluster.member(1).start()?;
     let alone = cluster.members()[1].client_url();
-    let answer =
+    let response =
         eventually("a member without a leader to name its group", TIMEOUT, async || members_at(&alone).await)
             .await?;
-    let names: BTreeSet<&str> = answer["members"]
+    let names: BTreeSet<&str> = response["members"]
         .as_array()
         .into_iter()
         .flatten()
         .filter_map(|member| member["name"].as_str())
         .collect();
-    ensure!(names == ALL.into() && answer["leader"] == serde_json::json!({}), "{answer}");
+    ensure!(names == ALL.into() && response["leader"] == serde_json::json!({}), "{response}");
     cluster.member(1).kill()?;
     std::fs::remove_dir_all(cluster.members()[1].data().join("member"))?;
     ensure!(start(&mut cluster, &commands).await?.len() == 3, "they count as new");

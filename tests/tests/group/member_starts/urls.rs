@@ -1,5 +1,5 @@
-//! A member that advertises a URL at which clients do not reach it. The health status names this member, and it does
-//! not become leader.
+//! A member that advertises a URL at which clients do not reach it. The health status names this member, and
+//! it does not become leader.
 
 use anyhow::{Context, Result, ensure};
 use hyper::{Method, StatusCode};
@@ -70,7 +70,8 @@ async fn a_member_with_a_wrong_url_is_named_and_does_not_lead() -> Result<()> {
         let mut arguments = right.clone();
         arguments.extend([flag.to_owned(), url.clone()]);
         if kind == "peer" {
-            // `--initial-cluster` has the correct peer URL. It is removed, since it matters only at the first start.
+            // `--initial-cluster` has the correct peer URL. It is removed, since it matters only at the first
+            // start.
             let list = arguments.iter().position(|it| it == "--initial-cluster").context("no list")?;
             arguments.drain(list..list + 2);
         }
@@ -80,8 +81,8 @@ async fn a_member_with_a_wrong_url_is_named_and_does_not_lead() -> Result<()> {
         let (status, text) = transfer_to(&cluster, &name).await?;
         ensure!(status == StatusCode::INTERNAL_SERVER_ERROR && text.contains(flag), "{status} {text}");
 
-        // Of the two remaining members, only the one with the correct URL may lead, even if the other one is elected
-        // first.
+        // Of the two remaining members, only the one with the correct URL may lead, even if the other one is
+        // elected first.
         if kind != "peer" {
             cluster.member(leads).kill()?;
             let third = &cluster.members()[3 - leads - wrong];

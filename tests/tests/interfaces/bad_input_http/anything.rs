@@ -20,7 +20,8 @@ pub fn piece() -> impl Strategy<Value = String> {
     ]
 }
 
-/// Names of fields that some route reads. `halt-scheduling` is missing, because the recorded cluster must not change.
+/// Names of fields that some route reads. `halt-scheduling` is missing, because the recorded cluster must not
+/// change.
 const FIELDS: [&str; 31] = [
     "name",
     "region_id",

@@ -15,7 +15,8 @@ use tests::replay::server::Server;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Errors that tikv/pd responds with status 500. They are in the recording, or are similar errors on the same routes.
+/// Errors that tikv/pd responds with status 500. They are in the recording, or are similar errors on the same
+/// routes.
 const KNOWN_500: [(&str, &str); 20] = [
     ("POST /pd/api/v1/admin/unsafe/remove-failed-stores", "ErrUnsafeRecoveryInvalidInput"),
     ("GET /pd/api/v1/stores", "strconv.Atoi"),
@@ -74,7 +75,8 @@ pub struct Asked {
     _heartbeats: JoinSet<()>,
 }
 
-/// Half the usual interval of store heartbeats, so that no store counts as disconnected even on a slow machine.
+/// Half the usual interval of store heartbeats, so that no store counts as disconnected even on a slow
+/// machine.
 const BEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Asked {
@@ -98,13 +100,13 @@ impl Asked {
             Request::builder().method(method.parse::<Method>()?).uri(format!("{}{path}", self.base));
         let request = request.body(Full::new(Bytes::from(body)))?;
         let exchange = async {
-            let answer = self.client.request(request).await?;
-            let status = answer.status().as_u16();
-            let body = answer.into_body().collect().await?.to_bytes();
+            let response = self.client.request(request).await?;
+            let status = response.status().as_u16();
+            let body = response.into_body().collect().await?.to_bytes();
             Ok::<_, anyhow::Error>((status, String::from_utf8_lossy(&body).into_owned()))
         };
-        let answered = tokio::time::timeout(TIMEOUT, exchange).await.context("no answer")?;
-        answered.with_context(|| format!("{method} {path}"))
+        let responded = tokio::time::timeout(TIMEOUT, exchange).await.context("no response")?;
+        responded.with_context(|| format!("{method} {path}"))
     }
 
     /// Returns the supported routes of `/pd/api/v1` that have any input.

@@ -1,5 +1,5 @@
-//! Sends random and invalid requests to all routes of `/pd/api/v1`. Each must get the same status as from tikv/pd and a
-//! text that names the error. Nothing may change, and the member must keep running.
+//! Sends random and invalid requests to all routes of `/pd/api/v1`. Each must get the same status as from
+//! tikv/pd and a text that names the error. Nothing may change, and the member must keep running.
 
 mod anything;
 mod asked;
@@ -136,16 +136,13 @@ async fn invalid_http_does_not_harm_the_member() -> Result<()> {
         let mut socket = tokio::net::TcpStream::connect(asked.server.address()).await?;
         socket.write_all(head).await?;
         socket.shutdown().await?;
-        let mut answer = Vec::new();
-        let read = tokio::time::timeout(TIMEOUT, socket.read_to_end(&mut answer)).await;
+        let mut response = Vec::new();
+        let read = tokio::time::timeout(TIMEOUT, socket.read_to_end(&mut response)).await;
         // The member may close the connection without a response.
         if read.is_err() {
-            bail!(
-                "{:?} is neither answered nor hung up",
-                String::from_utf8_lossy(&head[..head.len().min(60)])
-            );
+            bail!("{:?} is neither served nor hung up", String::from_utf8_lossy(&head[..head.len().min(60)]));
         }
-        let text = String::from_utf8_lossy(&answer);
+        let text = String::from_utf8_lossy(&response);
         ensure!(!text.starts_with("HTTP/1.1 5") && !text.starts_with("HTTP/1.1 2"), "{text}");
         let (status, _) = asked.send("GET", "/pd/api/v1/ping", Vec::new()).await?;
         ensure!(status == 200, "the member is gone");

@@ -1,5 +1,5 @@
-//! Tries each role with each gRPC call and HTTP route, also below the web page's path. The requests are empty, so those
-//! that are allowed change nothing.
+//! Tries each role with each gRPC call and HTTP route, also below the web page's path. The requests are
+//! empty, so those that are allowed change nothing.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Which forms of certificates are accepted, and what people are told about the others. `forms.sh` makes them.
+//! Which forms of certificates are accepted, and what people are told about the others. `forms.sh` makes
+//! them.
 
 use std::path::Path;
 use std::process::Command;
@@ -203,7 +204,7 @@ async fn tools_reach_a_p521_member_with_a_version_1_certificate(forms: &Forms<'_
     cluster.start_members()?;
     let tls = Tls::client(forms.files("p521-ca", "p521-client"))?;
     let url = cluster.members()[0].client_url().replace("http://", "https://");
-    // A member answers pings while it starts, and closes those connections once it serves.
+    // A member responds to pings while it starts, and closes those connections once it serves.
     eventually("a leader", TIMEOUT, async || get(&tls, &format!("{url}/pd/api/v1/leader")).await).await?;
     let flags = forms.flags("p521-ca", "p521-client");
     for version in ["1.2", "1.3"] {

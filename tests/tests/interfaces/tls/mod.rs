@@ -1,5 +1,5 @@
-//! TLS between real processes: who is refused, certificates that change under load, and the move of a cluster from plain
-//! text to TLS and back. Also what each role may do.
+//! TLS between real processes: who is refused, certificates that change under load, and the move of a cluster
+//! from plain text to TLS and back. Also what each role may do.
 
 mod each_call;
 mod forms;
@@ -48,7 +48,7 @@ use tonic::{Code, Request, Response, Status};
 /// Longest time for one request.
 const REQUEST_MAX: Duration = Duration::from_secs(30);
 
-/// Path that each member answers itself.
+/// Path that each member serves itself.
 const PING: &str = "/pd/api/v1/ping";
 
 /// Start and end of other certificates, in days from now.
@@ -66,31 +66,32 @@ async fn connect(cluster: &Cluster, tls: &Tls) -> Result<Client> {
     Client::connect_with_tls(cluster.endpoints(), options, tls.clone()).await.context("connecting to PD")
 }
 
-/// Sends `GET url` over a new connection, and returns the body of a successful answer. With TLS, the scheme does not matter.
+/// Sends `GET url` over a new connection, and returns the body of a successful response. With TLS, the scheme
+/// does not matter.
 async fn get(tls: &Tls, url: &str) -> Result<String> {
     let connector = tls.connector(Protocol::Http1, REQUEST_MAX);
     let client = HttpClient::builder(TokioExecutor::new()).build::<_, Full<Bytes>>(connector);
     let url: hyper::Uri = url.parse()?;
     let exchange = async {
-        let answer = client.get(url.clone()).await?;
-        let status = answer.status();
-        let body = answer.into_body().collect().await?.to_bytes();
+        let response = client.get(url.clone()).await?;
+        let status = response.status();
+        let body = response.into_body().collect().await?.to_bytes();
         let text = String::from_utf8_lossy(&body).into_owned();
         ensure!(status.is_success(), "{url}: {status}: {text}");
         Ok(text)
     };
-    timeout(REQUEST_MAX, exchange).await.with_context(|| format!("{url}: no answer in {REQUEST_MAX:?}"))?
+    timeout(REQUEST_MAX, exchange).await.with_context(|| format!("{url}: no response in {REQUEST_MAX:?}"))?
 }
 
-/// Waits until each member answers a client with these certificates.
-async fn all_answer(cluster: &Cluster, tls: &Tls) -> Result<()> {
+/// Waits until each member serves a client with these certificates.
+async fn all_response(cluster: &Cluster, tls: &Tls) -> Result<()> {
     for url in cluster.endpoints() {
-        eventually("an answer over TLS", TIMEOUT, async || get(tls, &format!("{url}{PING}")).await).await?;
+        eventually("a response over TLS", TIMEOUT, async || get(tls, &format!("{url}{PING}")).await).await?;
     }
     Ok(())
 }
 
-/// A plain request gets an answer that says what is wrong.
+/// A plain request gets a response that says what is wrong.
 async fn ensure_refuses_plain_text(url: &str) -> Result<()> {
     let (status, body) = http::request(Method::GET, url).await?;
     let text = String::from_utf8_lossy(&body).into_owned();
@@ -134,8 +135,8 @@ impl SteadyCalls {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_uses_tls_everywhere() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let files = Authority::new(folder.path(), "authority")?.issue("all", "all", VALID)?;
+    let directory = tempfile::tempdir()?;
+    let files = Authority::new(directory.path(), "authority")?.issue("all", "all", VALID)?;
     let tls = Tls::client(files.clone())?;
     let mut cluster = prepare(3, 3, &files, "")?;
     cluster.start_members()?;
@@ -179,9 +180,9 @@ async fn a_cluster_uses_tls_everywhere() -> Result<()> {
     cluster.passed()
 }
 
-/// Makes certificates in the form of those that `tiup` makes: RSA keys in PKCS#1, an authority without a common name, and the
-/// component as common name.
-fn like_tiup(folder: &Path) -> Result<Settings> {
+/// Makes certificates in the form of those that `tiup` makes: RSA keys in PKCS#1, an authority without a
+/// common name, and the component as common name.
+fn like_tiup(directory: &Path) -> Result<Settings> {
     let commands = [
         "req -x509 -newkey rsa:2048 -noenc -days 30 -subj /O=PingCAP/OU=TiUP \
          -addext keyUsage=keyCertSign,digitalSignature -addext extendedKeyUsage=clientAuth,serverAuth \
@@ -193,9 +194,9 @@ fn like_tiup(folder: &Path) -> Result<Settings> {
         "rsa -traditional -in pd.key -out pd.pem",
     ];
     for command in commands {
-        run(Command::new("openssl").args(command.split_whitespace()).current_dir(folder))?;
+        run(Command::new("openssl").args(command.split_whitespace()).current_dir(directory))?;
     }
-    let [ca, cert, key] = ["ca.crt", "pd.crt", "pd.pem"].map(|name| folder.join(name));
+    let [ca, cert, key] = ["ca.crt", "pd.crt", "pd.pem"].map(|name| directory.join(name));
     Ok(Settings { ca, cert, key, ..Settings::default() })
 }
 
@@ -207,7 +208,7 @@ fn run(program: &mut Command) -> Result<String> {
 }
 
 /// Starts Prometheus with a configuration that reads all members over TLS.
-fn start_prometheus(folder: &Path, port: u16, cluster: &Cluster, files: &Settings) -> Result<Child> {
+fn start_prometheus(directory: &Path, port: u16, cluster: &Cluster, files: &Settings) -> Result<Child> {
     let (ca, cert, key) = (files.ca.display(), files.cert.display(), files.key.display());
     let targets: Vec<String> =
         cluster.endpoints().iter().map(|url| format!("'{}'", without_scheme(url))).collect();
@@ -216,11 +217,11 @@ fn start_prometheus(folder: &Path, port: u16, cluster: &Cluster, files: &Setting
          ca_file: '{ca}'\n    cert_file: '{cert}'\n    key_file: '{key}'\n  static_configs:\n  - targets: [{}]\n",
         targets.join(", ")
     );
-    let file = folder.join("prometheus.yml");
+    let file = directory.join("prometheus.yml");
     std::fs::write(&file, text)?;
     let mut program = tokio::process::Command::new("prometheus");
     program.arg(format!("--config.file={}", file.display()));
-    program.arg(format!("--storage.tsdb.path={}", folder.join("prometheus").display()));
+    program.arg(format!("--storage.tsdb.path={}", directory.join("prometheus").display()));
     program.arg(format!("--web.listen-address=127.0.0.1:{port}"));
     Ok(program.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn()?)
 }
@@ -237,14 +238,14 @@ async fn known_tools_connect_with_their_usual_flags() -> Result<()> {
             return Ok(());
         }
     }
-    let folder = tempfile::tempdir()?;
-    let files = like_tiup(folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let files = like_tiup(directory.path())?;
     let tls = Tls::client(files.clone())?;
     let mut cluster = prepare(3, 1, &files, "cert-allowed-cn = ['pd']")?;
     cluster.start_members()?;
     let client = connect(&cluster, &tls).await?;
     client.get_timestamp().await?;
-    all_answer(&cluster, &tls).await?;
+    all_response(&cluster, &tls).await?;
     cluster.start_stores()?;
     eventually("the store is Up", TIMEOUT, async || {
         let up = stores_up(&client).await?;
@@ -266,7 +267,7 @@ async fn known_tools_connect_with_their_usual_flags() -> Result<()> {
         ensure!(put.trim() == "OK", "{url}: {put}");
     }
     let port = ports::free()?;
-    let _prometheus = start_prometheus(folder.path(), port, &cluster, &files)?;
+    let _prometheus = start_prometheus(directory.path(), port, &cluster, &files)?;
     let targets = format!("http://127.0.0.1:{port}/api/v1/targets");
     eventually("Prometheus reads all members", TIMEOUT, async || {
         let found = http::get_json(&targets).await?;
@@ -280,15 +281,16 @@ async fn known_tools_connect_with_their_usual_flags() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (ours, theirs) = (Authority::new(folder.path(), "ours")?, Authority::new(folder.path(), "theirs")?);
+    let directory = tempfile::tempdir()?;
+    let (ours, theirs) =
+        (Authority::new(directory.path(), "ours")?, Authority::new(directory.path(), "theirs")?);
     let files = ours.issue("pd", "pd", EXPIRES_SOON)?;
     let mut cluster = prepare(1, 1, &files, "cert-allowed-cn = ['pd', 'client']")?;
     cluster.start_members()?;
     cluster.start_stores()?;
     let client = ours.issue("client", "client", VALID)?;
     let accepted = Tls::client(client.clone())?;
-    all_answer(&cluster, &accepted).await?;
+    all_response(&cluster, &accepted).await?;
     let health = format!("{}/pd/api/v2/health", cluster.members()[0].client_url());
     eventually("the end of the certificate is reported", TIMEOUT, async || {
         let reported = get(&accepted, &health).await?;
@@ -322,7 +324,7 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
             // With TLS 1.3, the client learns of the refusal when it reads.
             let mut stream = Tls::client(refused)?.connect(&port, Protocol::Grpc).await?;
             let read = timeout(REQUEST_MAX, stream.read_u8()).await?;
-            ensure!(format!("{read:?}").contains(alert), "{port} answers {read:?} instead of {alert}");
+            ensure!(format!("{read:?}").contains(alert), "{port} responds with {read:?} instead of {alert}");
         }
     }
     eventually("the log names the certificate with another name", TIMEOUT, async || {
@@ -359,10 +361,11 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
     cluster.passed()
 }
 
-/// Whether the server answers a handshake without an identity. Members and stores answer it with a refusal.
-async fn answers_greeting(raft: &mut RaftClient<Channel>) -> bool {
-    let answer = raft.greet(Greeting::default()).await;
-    answer.is_err_and(|status| status.code() == Code::FailedPrecondition)
+/// Whether the server responds to a handshake without an identity. Members and stores respond to it with a
+/// refusal.
+async fn responses_greeting(raft: &mut RaftClient<Channel>) -> bool {
+    let response = raft.greet(Greeting::default()).await;
+    response.is_err_and(|status| status.code() == Code::FailedPrecondition)
 }
 
 /// Puts a new file in the place of another one, as tools for certificates do.
@@ -374,11 +377,11 @@ fn replace(path: &Path, content: &[u8]) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_change_without_a_failed_call() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (old, new) = (Authority::new(folder.path(), "old")?, Authority::new(folder.path(), "new")?);
+    let directory = tempfile::tempdir()?;
+    let (old, new) = (Authority::new(directory.path(), "old")?, Authority::new(directory.path(), "new")?);
     let (files, renewed) = (old.issue("pd", "pd", VALID)?, new.issue("pd", "pd", VALID)?);
     let authorities = [std::fs::read(old.certificate())?, std::fs::read(new.certificate())?];
-    let both = folder.path().join("both.pem");
+    let both = directory.path().join("both.pem");
     std::fs::write(&both, authorities.concat())?;
     let client = |authority: &Authority, name: &str, ca: &Path| -> Result<Tls> {
         Ok(Tls::client(Settings { ca: ca.to_path_buf(), ..authority.issue(name, "client", VALID)? })?)
@@ -386,19 +389,19 @@ async fn certificates_change_without_a_failed_call() -> Result<()> {
     let (former, next) = (client(&old, "former", &both)?, client(&new, "next", &both)?);
     let mut cluster = prepare(3, 1, &files, "")?;
     cluster.start_members()?;
-    all_answer(&cluster, &former).await?;
+    all_response(&cluster, &former).await?;
     cluster.start_stores()?;
     let urls: Vec<String> = cluster.endpoints().iter().map(|url| format!("{url}{PING}")).collect();
     let load = SteadyCalls::start(&cluster, &former, urls.clone()).await?;
 
     // All members trust both authorities before the first one shows a certificate of the new one.
     replace(&files.ca, &authorities.concat())?;
-    all_answer(&cluster, &next).await?;
+    all_response(&cluster, &next).await?;
     let next_load = SteadyCalls::start(&cluster, &next, urls.clone()).await?;
     replace(&files.cert, &std::fs::read(&renewed.cert)?)?;
     replace(&files.key, &std::fs::read(&renewed.key)?)?;
     let new_only = client(&new, "new-only", &new.certificate())?;
-    all_answer(&cluster, &new_only).await?;
+    all_response(&cluster, &new_only).await?;
     load.stop().await?;
     let mut open = PdClient::new(channel(&former, &cluster.endpoints()[0]).await?);
     open.get_members(GetMembersRequest::default()).await?;
@@ -408,26 +411,26 @@ async fn certificates_change_without_a_failed_call() -> Result<()> {
             Ok(RaftClient::new(channel(&former, &address).await?))
         })
         .await?;
-        ensure!(answers_greeting(&mut raft).await, "{address} does not answer");
+        ensure!(responses_greeting(&mut raft).await, "{address} does not respond");
         others.push((address, raft));
     }
     replace(&files.ca, &authorities[1])?;
     for url in &urls {
         eventually("the old authority is not trusted any more", TIMEOUT, async || {
-            ensure!(get(&former, url).await.is_err(), "{url} still answers");
+            ensure!(get(&former, url).await.is_err(), "{url} still responds");
             Ok(())
         })
         .await?;
     }
     eventually("the open connection of an old certificate ends", TIMEOUT, async || {
-        let answer = open.get_members(GetMembersRequest::default()).await;
-        ensure!(answer.is_err(), "the member still answers");
+        let response = open.get_members(GetMembersRequest::default()).await;
+        ensure!(response.is_err(), "the member still responds");
         Ok(())
     })
     .await?;
     for (address, mut raft) in others {
         eventually("the same at the ports of members and stores", TIMEOUT, async || {
-            ensure!(!answers_greeting(&mut raft).await, "{address} still answers");
+            ensure!(!responses_greeting(&mut raft).await, "{address} still responds");
             Ok(())
         })
         .await?;
@@ -479,8 +482,8 @@ fn restart(process: &mut Process, scheme: &str, toml: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_moves_to_tls_and_back_without_a_failed_call() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let files = Authority::new(folder.path(), "authority")?.issue("all", "all", VALID)?;
+    let directory = tempfile::tempdir()?;
+    let files = Authority::new(directory.path(), "authority")?.issue("all", "all", VALID)?;
     let (plain, tls) = (Tls::default(), Tls::client(files.clone())?);
     let (off, both, on) =
         (<[String; 2]>::default(), sections(&files, "allow-plain-text = true"), sections(&files, ""));
@@ -492,7 +495,7 @@ async fn a_cluster_moves_to_tls_and_back_without_a_failed_call() -> Result<()> {
     let health = get(&tls, &format!("{url}/pd/api/v2/health")).await?;
     ensure!(health.contains("PLAIN_TEXT_ALLOWED"), "{health}");
     // While plain text is allowed, a refused certificate does not end the connection.
-    let foreign = Authority::new(folder.path(), "foreign")?.issue("client", "client", VALID)?;
+    let foreign = Authority::new(directory.path(), "foreign")?.issue("client", "client", VALID)?;
     let refused = Settings { ca: files.ca.clone(), allow_plain_text: true, ..foreign };
     get(&Tls::client(refused)?, &format!("{url}{PING}")).await?;
     let load = SteadyCalls::start(&cluster, &tls, Vec::new()).await?;
@@ -528,7 +531,7 @@ const TOKEN: &str = "0123456789-abcdef";
 /// The password of all users.
 const PASSWORD: &str = "a secret";
 
-/// Sends a request without a body. Returns the status and the text of the answer.
+/// Sends a request without a body. Returns the status and the text of the response.
 async fn ask(tls: &Tls, method: Method, url: &str, authorization: &str) -> Result<(u16, String)> {
     let connector = tls.connector(Protocol::Http1, REQUEST_MAX);
     let client = HttpClient::builder(TokioExecutor::new()).build::<_, Full<Bytes>>(connector);
@@ -537,12 +540,12 @@ async fn ask(tls: &Tls, method: Method, url: &str, authorization: &str) -> Resul
         request = request.header("authorization", authorization);
     }
     let exchange = async {
-        let answer = client.request(request.body(Full::default())?).await?;
-        let status = answer.status().as_u16();
-        let body = answer.into_body().collect().await?.to_bytes();
+        let response = client.request(request.body(Full::default())?).await?;
+        let status = response.status().as_u16();
+        let body = response.into_body().collect().await?.to_bytes();
         anyhow::Ok((status, String::from_utf8_lossy(&body).into_owned()))
     };
-    timeout(REQUEST_MAX, exchange).await.with_context(|| format!("{url}: no answer in {REQUEST_MAX:?}"))?
+    timeout(REQUEST_MAX, exchange).await.with_context(|| format!("{url}: no response in {REQUEST_MAX:?}"))?
 }
 
 async fn channel(tls: &Tls, url: &str) -> Result<Channel> {
@@ -550,15 +553,15 @@ async fn channel(tls: &Tls, url: &str) -> Result<Channel> {
 }
 
 /// Whether a call is refused because of the caller's role. Other errors do not matter.
-fn is_denied<T>(answer: Result<Response<T>, Status>) -> Result<bool> {
-    let Err(status) = answer else { return Ok(false) };
+fn is_denied<T>(response: Result<Response<T>, Status>) -> Result<bool> {
+    let Err(status) = response else { return Ok(false) };
     let is_denied = status.code() == Code::PermissionDenied;
     ensure!(!is_denied || status.message().contains("this needs"), "{status}");
     Ok(is_denied)
 }
 
-/// Returns whether a client may read, operate, administrate, and act as a store at a member. Each is tried over HTTP,
-/// gRPC, etcd's API and the web page, if there is such a call.
+/// Returns whether a client may read, operate, administrate, and act as a store at a member. Each is tried
+/// over HTTP, gRPC, etcd's API and the web page, if there is such a call.
 async fn allowed(tls: &Tls, url: &str) -> Result<[bool; 4]> {
     let mut http = Vec::new();
     for (method, path) in [
@@ -610,10 +613,10 @@ async fn add_users(admin: Channel) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let authority = Authority::new(folder.path(), "authority")?;
+    let directory = tempfile::tempdir()?;
+    let authority = Authority::new(directory.path(), "authority")?;
     let certificate = |name: &str| authority.issue(name, name, VALID);
-    let tokens = folder.path().join("tokens");
+    let tokens = directory.path().join("tokens");
     std::fs::write(&tokens, format!("read prometheus {TOKEN}\n"))?;
     let roles = format!("{ROLES}token-path = '{}'", tokens.display());
     let member_files = certificate("member")?;
@@ -770,7 +773,7 @@ async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
             ensure!(secrets.iter().all(|secret| !output.contains(secret)), "a secret is in {output}");
         }
         let mode = member.data().metadata()?.permissions().mode() & 0o777;
-        ensure!(mode == 0o700, "the data folder has the mode {mode:o}");
+        ensure!(mode == 0o700, "the data directory has the mode {mode:o}");
     }
     cluster.passed()
 }

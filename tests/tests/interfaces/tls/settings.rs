@@ -8,18 +8,18 @@ use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use testkit::external;
 use tls::{Tls, without_scheme};
 
-use super::{all_answer, get, prepare, replace};
+use super::{all_response, get, prepare, replace};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_client_without_a_cheaper_key_exchange_gets_p384() -> Result<()> {
     if !external::has(&["openssl", "version"], "openssl")? {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let files = Authority::new(folder.path(), "authority")?.issue("pd", "pd", VALID)?;
+    let directory = tempfile::tempdir()?;
+    let files = Authority::new(directory.path(), "authority")?.issue("pd", "pd", VALID)?;
     let mut cluster = prepare(1, 0, &files, "")?;
     cluster.start_members()?;
-    all_answer(&cluster, &Tls::client(files.clone())?).await?;
+    all_response(&cluster, &Tls::client(files.clone())?).await?;
     let url = cluster.members()[0].client_url();
     for (offered, chosen) in [("X25519:P-384", "X25519"), ("P-384:X25519", "X25519"), ("P-384", "secp384r1")]
     {
@@ -34,13 +34,13 @@ async fn only_a_client_without_a_cheaper_key_exchange_gets_p384() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_renewed_certificate_without_the_role_of_a_member_is_not_used() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let authority = Authority::new(folder.path(), "authority")?;
+    let directory = tempfile::tempdir()?;
+    let authority = Authority::new(directory.path(), "authority")?;
     let (files, renewed) = (authority.issue("pd", "pd", VALID)?, authority.issue("new", "other", VALID)?);
     let mut cluster = prepare(1, 0, &files, "[security.roles]\nmember = ['pd']\nread = ['ops']")?;
     cluster.start_members()?;
     let reader = Tls::client(authority.issue("ops", "ops", VALID)?)?;
-    all_answer(&cluster, &reader).await?;
+    all_response(&cluster, &reader).await?;
     replace(&files.cert, &std::fs::read(renewed.cert)?)?;
     replace(&files.key, &std::fs::read(renewed.key)?)?;
     let health = format!("{}/pd/api/v2/health", cluster.members()[0].client_url());

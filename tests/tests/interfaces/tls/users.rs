@@ -49,15 +49,15 @@ async fn etcdctl_manages_users_and_roles() -> Result<()> {
     if !external::has(&["etcdctl", "version"], "etcd-client")? {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let authority = Authority::new(folder.path(), "authority")?;
+    let directory = tempfile::tempdir()?;
+    let authority = Authority::new(directory.path(), "authority")?;
     let files = authority.issue("pd", "member", VALID)?;
     let mut cluster = prepare(1, 0, &files, ROLES)?;
     cluster.start_members()?;
     let tls = Tls::client(files)?;
     connect(&cluster, &tls).await?.get_timestamp().await?;
     let url = cluster.endpoints()[0].replace("http://", "https://");
-    let input = folder.path().join("password");
+    let input = directory.path().join("password");
     std::fs::write(&input, "second-secret\n")?;
     for (name, command, expected) in STEPS {
         let files = authority.issue(name, name, VALID)?;

@@ -11,7 +11,8 @@ use super::group::{Group, Program};
 
 const DEADLINE: Duration = Duration::from_secs(240);
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
-/// How long the operator watches before acting on a member that waits, because elections and starts take a while.
+/// How long the operator watches before acting on a member that waits, because elections and starts take a
+/// while.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 pub struct End {
@@ -91,7 +92,7 @@ fn of_command(group: &mut Group, members: &[usize], unused: &[usize], read: &mut
             .map(|ours| Action::Start(ours, Program::TikvPd));
     }
     if output.contains("is left from an earlier hand-back") {
-        let _ = std::fs::remove_file(group.folder().join("hand-back.snapshot"));
+        let _ = std::fs::remove_file(group.directory().join("hand-back.snapshot"));
     }
     let first = named(group, output.split_once(" has begun the switch")?.0).pop()?;
     Some(match group.wiped == Some(first) || unused.contains(&first) {

@@ -86,12 +86,12 @@ impl Group {
         Some(process.log_text().ok()?.get(self.started[index].1..)?.to_owned())
     }
 
-    pub fn folder(&self) -> PathBuf {
-        self.sites.cluster.folder().to_owned()
+    pub fn directory(&self) -> PathBuf {
+        self.sites.cluster.directory().to_owned()
     }
 
     pub fn diary(&self) -> PathBuf {
-        self.folder().join("diary")
+        self.directory().join("diary")
     }
 
     pub fn note(&self, text: &str) {
@@ -141,7 +141,8 @@ impl Group {
     }
 
     async fn start_member(&mut self, index: usize, program: Program) -> Result<()> {
-        // A tikv/pd that has forgotten its votes endangers even a group of tikv/pd, unless another member turns it away.
+        // A tikv/pd that has forgotten its votes endangers even a group of tikv/pd, unless another member
+        // turns it away.
         let is_forgetful = program == Program::TikvPd && self.wiped == Some(index);
         if is_forgetful && !self.turns_away().await {
             return Ok(());
@@ -158,7 +159,8 @@ impl Group {
         Ok(())
     }
 
-    /// Whether one of our members tells a starting tikv/pd about its group, and goes on doing so because no command runs.
+    /// Whether one of our members tells a starting tikv/pd about its group, and goes on doing so because no
+    /// command runs.
     async fn turns_away(&mut self) -> bool {
         if self.output().1 {
             return false;
@@ -177,11 +179,12 @@ impl Group {
     pub fn ctl(&mut self, line: &str) -> Result<&mut Process> {
         self.commands += 1;
         self.note(&format!("command {}: pd-ctl {line}", self.commands));
-        let (folder, arguments) = (self.folder(), line.split(' ').map(str::to_owned).collect());
-        let log = folder.join(format!("command-{}.log", self.commands));
-        let command = self
-            .command
-            .insert(Process::new("pd-ctl", Start { program: binaries::pd_ctl()?, arguments, log, folder }));
+        let (directory, arguments) = (self.directory(), line.split(' ').map(str::to_owned).collect());
+        let log = directory.join(format!("command-{}.log", self.commands));
+        let command = self.command.insert(Process::new(
+            "pd-ctl",
+            Start { program: binaries::pd_ctl()?, arguments, log, directory },
+        ));
         command.start()?;
         Ok(command)
     }
@@ -241,7 +244,7 @@ impl Group {
         if self.wiped == Some(index) {
             return Ok(());
         }
-        let (copy, name) = (self.folder().join("copy"), self.name(index));
+        let (copy, name) = (self.directory().join("copy"), self.name(index));
         let data = self.sites.cluster.members()[index].data().to_owned();
         // Files may vanish while the member runs.
         Command::new("cp").arg("-a").args([&data, &copy]).output()?;
@@ -253,10 +256,11 @@ impl Group {
             "--name {name} --data-dir copy --client-urls {} --peer-urls {}",
             self.spare[0], self.spare[1]
         );
-        let (arguments, log) = (line.split(' ').map(str::to_owned).collect(), self.folder().join("copy.log"));
+        let (arguments, log) =
+            (line.split(' ').map(str::to_owned).collect(), self.directory().join("copy.log"));
         let mut process = Process::new(
             "copy",
-            Start { program: binaries::pd_server()?, arguments, log, folder: self.folder() },
+            Start { program: binaries::pd_server()?, arguments, log, directory: self.directory() },
         );
         process.start()?;
         self.wait(async |_| !process.is_running()).await?;

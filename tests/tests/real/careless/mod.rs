@@ -1,7 +1,8 @@
-//! A careless operator switches a real tikv/pd. The seed chooses the actions, but not their timing, so a failure may need several runs.
+//! A careless operator switches a real tikv/pd. The seed chooses the actions, but not their timing, so a
+//! failure may need several runs.
 //!
-//! `SEEDS` is the number of runs, `SEED` the first seed, and `JOBS` the number of concurrent runs. The operator wipes at most one
-//! member and restores no old copies, because etcd itself does not survive that.
+//! `SEEDS` is the number of runs, `SEED` the first seed, and `JOBS` the number of concurrent runs. The
+//! operator wipes at most one member and restores no old copies, because etcd itself does not survive that.
 
 mod advice;
 mod group;

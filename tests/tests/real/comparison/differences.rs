@@ -1,5 +1,5 @@
-//! Compares the outcomes of a request, and reports the differences that are not listed. The head of the list explains its
-//! format.
+//! Compares the outcomes of a request, and reports the differences that are not listed. The head of the list
+//! explains its format.
 
 use std::collections::BTreeMap;
 

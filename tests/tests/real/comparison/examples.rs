@@ -41,8 +41,8 @@ pub fn read(version: u32) -> Result<Vec<Topic>> {
     Ok(topics)
 }
 
-/// Returns the numbered lines of a data file that apply to a major version of tikv/pd, without comments. A line that starts
-/// with `>=9` or `<9` applies only to those versions.
+/// Returns the numbered lines of a data file that apply to a major version of tikv/pd, without comments. A
+/// line that starts with `>=9` or `<9` applies only to those versions.
 pub fn lines(file: &str, version: u32) -> Result<Vec<(usize, String)>> {
     let text = std::fs::read_to_string(record::data(file)).with_context(|| format!("reading {file}"))?;
     let applicable = text.lines().zip(1..).filter_map(|(line, number)| {
@@ -86,7 +86,8 @@ fn example(line: &str) -> Result<Example> {
     Ok(Example { text: text.to_owned(), request: Request::parse(text)?, fields })
 }
 
-/// Checks that the file names exactly those routes of `http.tsv` that `coverage.tsv` does not list as missing.
+/// Checks that the file names exactly those routes of `http.tsv` that `coverage.tsv` does not list as
+/// missing.
 pub fn check_routes() -> Result<()> {
     let reasons = coverage::reasons()?;
     let mut served = BTreeSet::from_iter(coverage::route_names()?);

@@ -1,5 +1,5 @@
-//! Reduces a JSON response to facts such as `stores[1].store.labels[zone].value="z1"`, which can be compared regardless of
-//! the order of lists and of whether a server omits empty values.
+//! Reduces a JSON response to facts such as `stores[1].store.labels[zone].value="z1"`, which can be compared
+//! regardless of the order of lists and of whether a server omits empty values.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ pub type Facts = BTreeSet<String>;
 /// The fields that tell the items of a list apart.
 const IDENTIFIERS: [&str; 7] = ["/group_id", "/id", "/store/id", "/region_id", "/name", "/key", "/start_key"];
 
-/// Selects fields by name, at any depth. `id labels` selects these two, `all` selects everything, and `all -version`
-/// everything but one.
+/// Selects fields by name, at any depth. `id labels` selects these two, `all` selects everything, and
+/// `all -version` everything but one.
 pub struct Fields {
     included: Vec<String>,
     excluded: Vec<String>,

@@ -1,8 +1,8 @@
 //! Sends the same HTTP requests to our server and to the real tikv/pd, and compares what they do.
 //!
-//! The requests are the [`examples`] and their [`variations`]. The servers must agree on whether they accept a request, on
-//! what it changes and on which items a read selects, unless the list of [`differences`] says why they do not.
-//! `SEED` chooses other variations, and `TOPIC` one topic of the examples.
+//! The requests are the [`examples`] and their [`variations`]. The servers must agree on whether they accept
+//! a request, on what it changes and on which items a read selects, unless the list of [`differences`] says
+//! why they do not. `SEED` chooses other variations, and `TOPIC` one topic of the examples.
 
 mod differences;
 mod examples;
@@ -73,7 +73,8 @@ impl Pair {
         try_join!(self.theirs.enter(topic), self.ours.enter(topic)).map(drop)
     }
 
-    /// Tries an example and its variations. They depend only on the seed and the example, so that `TOPIC` repeats them.
+    /// Tries an example and its variations. They depend only on the seed and the example, so that `TOPIC`
+    /// repeats them.
     async fn compare(
         &mut self,
         topic: &Topic,

@@ -6,9 +6,11 @@ use anyhow::{Context, Result};
 use hyper::Method;
 use serde_json::Value;
 
-/// Stands for `$n` of the examples until a request is sent. It is a number, so that a body with it is valid JSON.
+/// Stands for `$n` of the examples until a request is sent. It is a number, so that a body with it is valid
+/// JSON.
 pub const FRESH: &str = "7000000";
-/// Encloses a string in a body that is sent without quotes, because [`Value`] would normalise a number such as `2e0`.
+/// Encloses a string in a body that is sent without quotes, because [`Value`] would normalise a number such
+/// as `2e0`.
 pub const VERBATIM: char = '§';
 
 #[derive(Clone, Debug, PartialEq)]

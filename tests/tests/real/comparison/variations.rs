@@ -1,7 +1,8 @@
 //! Derives requests that differ from an example in one place.
 //!
-//! The name of a variation says what was done and where: `negative /rules/0/count` in the body, `empty ?limit` in the query,
-//! and `wrong {id}` in the path. Every seed gives the same names, and chooses the spellings and numbers behind them.
+//! The name of a variation says what was done and where: `negative /rules/0/count` in the body,
+//! `empty ?limit` in the query, and `wrong {id}` in the path. Every seed gives the same names, and chooses
+//! the spellings and numbers behind them.
 
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -9,7 +10,8 @@ use serde_json::{Value, json};
 
 use super::request::{Request, VERBATIM};
 
-/// Replaces a name or a keyword. It is always the same word, so that a topic can delete what was created under it.
+/// Replaces a name or a keyword. It is always the same word, so that a topic can delete what was created
+/// under it.
 const WRONG: &str = "wrong";
 
 pub fn of(example: &Request, random: &mut StdRng) -> Vec<(String, Request)> {

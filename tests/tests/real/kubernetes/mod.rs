@@ -31,7 +31,8 @@ async fn with_kubernetes(test: impl AsyncFnOnce() -> Result<()>) -> Result<()> {
     .await
 }
 
-/// Checks only once per second, because each check costs the API server some work. The file `waiting` says what is missing.
+/// Checks only once per second, because each check costs the API server some work. The file `waiting` says
+/// what is missing.
 async fn wait_for<T>(what: &str, mut check: impl AsyncFnMut() -> Result<T>) -> Result<T> {
     eventually(what, DEADLINE, async || {
         tokio::time::sleep(Duration::from_secs(1)).await;

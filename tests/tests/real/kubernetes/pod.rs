@@ -1,5 +1,5 @@
-//! Runs the first container of a pod, probes its readiness and reports its status. Other containers, other probes, hooks and
-//! limits are left out.
+//! Runs the first container of a pod, probes its readiness and reports its status. Other containers, other
+//! probes, hooks and limits are left out.
 
 use std::fs;
 use std::net::Ipv4Addr;

@@ -1,5 +1,5 @@
-//! Builds the images, and repeats a test in namespaces of its own, so that nothing outlives it or reaches the host's network.
-//! There, the current directory holds all files of the test.
+//! Builds the images, and repeats a test in namespaces of its own, so that nothing outlives it or reaches the
+//! host's network. There, the current directory holds all files of the test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -75,7 +75,7 @@ pub fn start(
     let (log, arguments) =
         (format!("logs/{name}.log").into(), arguments.into_iter().map(Into::into).collect());
     let mut process =
-        Process::new(name, Start { program: program.into(), arguments, log, folder: ".".into() });
+        Process::new(name, Start { program: program.into(), arguments, log, directory: ".".into() });
     process.start()?;
     Ok(process)
 }

@@ -81,7 +81,7 @@ async fn an_encrypted_tikv_pd_is_shadowed_adopted_and_read_from_its_files() -> R
     report_mark(&heir.endpoints()[0]).await?;
 
     // This tikv/pd has other keys, and cannot open those that have come with the cluster.
-    std::fs::remove_file(old.cluster.folder().join("master.key"))?;
+    std::fs::remove_file(old.cluster.directory().join("master.key"))?;
     let mut new = encrypted_tikv_pd().await?;
     let (pd, new_url) = (pd_ctl(&heir), new.url(0));
     let cluster_id = heir.client().await?.cluster_id();
@@ -105,11 +105,12 @@ async fn an_encrypted_tikv_pd_is_shadowed_adopted_and_read_from_its_files() -> R
 }
 
 async fn shadow(old: &Sites) -> Result<()> {
-    let (url, folder) = (format!("http://127.0.0.1:{}", ports::free()?), old.cluster.folder().to_owned());
+    let (url, directory) =
+        (format!("http://127.0.0.1:{}", ports::free()?), old.cluster.directory().to_owned());
     let arguments = ["--shadow", &old.url(0), "--client-urls", &url].map(str::to_owned).to_vec();
-    let (log, config) = (folder.join("shadow.log"), folder.join("pd-1.toml").display().to_string());
+    let (log, config) = (directory.join("shadow.log"), directory.join("pd-1.toml").display().to_string());
     let mut shadow =
-        Process::new("shadow", Start { program: binaries::pd_server()?, arguments, log, folder });
+        Process::new("shadow", Start { program: binaries::pd_server()?, arguments, log, directory });
     shadow.start()?;
     is_rejected(&mut shadow)?;
     shadow.start_mut().arguments.extend(["--config".to_owned(), config]);
@@ -132,7 +133,7 @@ fn encryption(directory: &Path) -> Result<String> {
 }
 
 fn turn_encryption_on(group: &Cluster) -> Result<()> {
-    Ok(std::fs::write(group.folder().join("pd-1.toml"), encryption(group.folder())?)?)
+    Ok(std::fs::write(group.directory().join("pd-1.toml"), encryption(group.directory())?)?)
 }
 
 async fn encrypted_tikv_pd() -> Result<Sites> {
@@ -158,7 +159,7 @@ async fn start_encrypted(group: &mut Cluster) -> Result<()> {
 }
 
 fn pd_ctl(group: &Cluster) -> PdCtl {
-    PdCtl { url: group.endpoints().join(","), tls_flags: Vec::new(), directory: group.folder().to_owned() }
+    PdCtl { url: group.endpoints().join(","), tls_flags: Vec::new(), directory: group.directory().to_owned() }
 }
 
 fn is_rejected(process: &mut Process) -> Result<()> {

@@ -1,4 +1,5 @@
-//! A host on which the real tiup manages one cluster: a mirror in a directory, the local executor, and a stand-in for systemd.
+//! A host on which the real tiup manages one cluster: a mirror in a directory, the local executor, and a
+//! stand-in for systemd.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -78,7 +79,8 @@ impl Host {
         self.run(&self.programs.file("tiup")?, &format!("mirror {line}")).await.map(drop)
     }
 
-    /// Adds TiDB Dashboard to the mirror, and installs the drop-in of `docs/dashboards.md` for the one at this port.
+    /// Adds TiDB Dashboard to the mirror, and installs the drop-in of `docs/dashboards.md` for the one at
+    /// this port.
     pub async fn prepare_dashboard(&self, port: u16) -> Result<()> {
         self.publish("tidb-dashboard", "tidb-dashboard", &self.programs.file("tidb-dashboard")?).await?;
         let starter = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/tiup/run-tidb-dashboard");
@@ -99,10 +101,10 @@ impl Host {
 
     async fn run(&self, program: &Path, line: &str) -> Result<String> {
         // tiup asks one question despite `--yes`.
-        let answers = self.home.join("answers");
-        fs::write(&answers, "y\n")?;
+        let responses = self.home.join("answers");
+        fs::write(&responses, "y\n")?;
         let mut command = self.command(program);
-        command.args(line.split_whitespace()).stdin(fs::File::open(answers)?);
+        command.args(line.split_whitespace()).stdin(fs::File::open(responses)?);
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let output =
             timeout(2 * DEADLINE, child.wait_with_output()).await.with_context(|| line.to_owned())??;

@@ -30,7 +30,8 @@ impl Scene {
         let scene =
             Scene { stores: MockStores::start(&cluster.endpoints(), stores, regions).await?, cluster };
         scene.until("status", 0, "survives: the loss of any one zone").await?;
-        // PD first guesses which store a stream belongs to, and a store that loses one counts as silent until its next heartbeat.
+        // PD first guesses which store a stream belongs to, and a store that loses one counts as silent until
+        // its next heartbeat.
         scene.until("ok-to-stop zone=z1", 0, "may stop").await?;
         scene.until("ok-to-stop zone=z2", 0, "may stop").await?;
         Ok(scene)
@@ -40,7 +41,7 @@ impl Scene {
     async fn run(&self, line: &str) -> Result<(i32, String)> {
         let mut command = Command::new(binaries::pd_ctl()?);
         command.args(["-u", &self.cluster.endpoints().join(",")]).args(line.split_whitespace());
-        let output = command.current_dir(self.cluster.folder()).env("USER", "alice").output().await?;
+        let output = command.current_dir(self.cluster.directory()).env("USER", "alice").output().await?;
         Ok((output.status.code().unwrap_or(-1), String::from_utf8([output.stdout, output.stderr].concat())?))
     }
 

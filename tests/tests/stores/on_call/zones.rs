@@ -23,6 +23,7 @@ async fn a_lost_zone_of_100_stores_is_one_short_entry() -> Result<()> {
         ensure!(status.contains(text), "{status}");
     }
     scene.until("why store zone=z1", 0, "next: pd-ctl plan lose zone=z1").await?;
+    scene.until("why store zone=z1", 0, "stop no other store meanwhile").await?;
     scene.until("why store 4", 0, "events\n").await?;
     scene.expect("loss store zone=z2", 0, "if 100 stores fail now, 600 regions would lose quorum").await?;
     scene.expect("ok-to-stop 2", 1, "is not connected").await?;
@@ -34,7 +35,8 @@ async fn a_lost_zone_of_100_stores_is_one_short_entry() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rule_that_cannot_be_met_is_named_everywhere() -> Result<()> {
     // While a Region has an operator, `why` describes that instead.
-    let scene = Scene::start(1, 6, 60, "[schedule]\nleader-schedule-limit = 0\nregion-schedule-limit = 0\n").await?;
+    let scene =
+        Scene::start(1, 6, 60, "[schedule]\nleader-schedule-limit = 0\nregion-schedule-limit = 0\n").await?;
     let (url, table) = (&scene.cluster.endpoints()[0], input::key_text::Table { keyspace: None, id: 102 });
     let rule = json!({"group_id": "pd", "id": "orders", "index": 1, "override": true, "role": "voter", "count": 3,
         "start_key": hex::encode(table.start_key()), "end_key": hex::encode(table.end_key()),
@@ -47,8 +49,7 @@ async fn a_rule_that_cannot_be_met_is_named_everywhere() -> Result<()> {
         .until("rules", 0, "10 regions not placed as required, because placement rule pd/orders")
         .await?;
     ensure!(rules.contains("table 102  3 voters with zone in (z1, z2), each in its own zone"), "{rules}");
-    let why =
-        scene.until("why region 1000021", 0, "because\n  placement rule pd/orders needs").await?;
+    let why = scene.until("why region 1000021", 0, "because\n  placement rule pd/orders needs").await?;
     ensure!(
         why.contains("covers table 102, row 1000000 to before row 2000000")
             && !why.contains("already")
@@ -81,7 +82,7 @@ async fn a_drain_shows_its_progress_and_a_bundle_has_everything() -> Result<()> 
     let start_key = hex::encode_upper(&scene.stores.state().regions[1].meta.start_key);
     for (line, has_keys) in [("bundle plain.tar.gz", true), ("bundle redacted.tar.gz --redact", false)] {
         scene.expect(line, 0, "tar.gz: ").await?;
-        let archive = scene.cluster.folder().join(line.split(' ').nth(1).unwrap_or_default());
+        let archive = scene.cluster.directory().join(line.split(' ').nth(1).unwrap_or_default());
         let tar = |mode| std::process::Command::new("tar").arg(mode).arg(&archive).output();
         let (names, content) =
             (String::from_utf8(tar("-tzf")?.stdout)?, String::from_utf8(tar("-xzOf")?.stdout)?);

@@ -1,5 +1,5 @@
-//! Every acknowledged write costs the leader a sync of its log if one client writes sequentially. So no write is
-//! acknowledged from memory alone.
+//! Every acknowledged write costs the leader a sync of its log if one client writes sequentially. So no write
+//! is acknowledged from memory alone.
 
 use anyhow::{Context, Result, ensure};
 use testkit::cluster::{Cluster, Setup};

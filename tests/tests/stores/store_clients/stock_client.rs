@@ -1,5 +1,5 @@
-//! The published TiKV client without changes, with three PD members and three stores, while Regions split and their
-//! leaders move.
+//! The published TiKV client without changes, with three PD members and three stores, while Regions split and
+//! their leaders move.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -53,7 +53,8 @@ async fn raw_calls_and_timestamps_while_regions_split_and_move() -> Result<()> {
     cluster.passed()
 }
 
-/// Tests each call of the raw API across several Regions. Written data is read in order, and deleted data is gone.
+/// Tests each call of the raw API across several Regions. Written data is read in order, and deleted data is
+/// gone.
 async fn every_raw_call(endpoints: &[String], pd: &Client) -> Result<()> {
     let client = stock_raw_client(endpoints).await?;
     // There is a key in every Region, so that each batch and each scan crosses Region boundaries.

@@ -9,14 +9,15 @@ use super::server_group::ServerGroup;
 use crate::bench::latency;
 
 pub trait ClosedLoopClient: Send + 'static {
-    /// Sends a request and waits until its effects have arrived. Returns their number, which is 1 for a plain answer.
+    /// Sends a request and waits until its effects have arrived. Returns their number, which is 1 for a plain
+    /// response.
     fn request(&mut self) -> impl Future<Output = Result<u64>> + Send;
 }
 
 /// The results of a group under one load.
 #[derive(Debug, Default)]
 pub struct Measured {
-    /// Answers or events.
+    /// Responses or events.
     count: u64,
     cpu_s: f64,
     /// Time that each request took.

@@ -1,4 +1,4 @@
-//! Longest times without answers of a group while a new member gets its state of 1 GB.
+//! Longest times without responses of a group while a new member gets its state of 1 GB.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ pub async fn figures(plan: &BenchPlan) -> Result<[Figure; 2]> {
         tokio::join!(join, longest_gap_ms(&has_joined, ask), longest_gap_ms(&has_joined, put));
     joined?;
     println!("  it has its state after {:.1} s", begun.elapsed().as_secs_f64());
-    let unit = "ms, longest time without an answer";
+    let unit = "ms, longest time without a response";
     Ok([
         Figure { name: TSO_GAP, value: tso_ms, unit, target: Goal::AtMost(100.0) },
         Figure { name: PUT_GAP, value: put_ms, unit, target: Goal::AtMost(1_000.0) },
@@ -69,13 +69,14 @@ async fn fill(client: &EtcdClient) -> Result<i64> {
     for number in 0..VALUES {
         let key = Bytes::from(format!("large/{number}"));
         let asked = PutRequest { key, value: value.clone(), ..Default::default() };
-        let answer = client.kv().put(asked).await?.into_inner();
-        revision = answer.header.context("a header")?.revision;
+        let response = client.kv().put(asked).await?.into_inner();
+        revision = response.header.context("a header")?.revision;
     }
     Ok(revision)
 }
 
-/// Fails unless the member has applied this revision. A read would not show it, because the member would forward it.
+/// Fails unless the member has applied this revision. A read would not show it, because the member would
+/// forward it.
 async fn has(url: &str, revision: i64) -> Result<()> {
     let mut maintenance = MaintenanceClient::new(EtcdClient::connect(url).await?.channel);
     let status = maintenance.status(StatusRequest {}).await?.into_inner();
@@ -83,7 +84,7 @@ async fn has(url: &str, revision: i64) -> Result<()> {
     Ok(())
 }
 
-/// Repeats a request until the new member has joined. Returns the longest time between two answers.
+/// Repeats a request until the new member has joined. Returns the longest time between two responses.
 async fn longest_gap_ms(has_joined: &AtomicBool, ask: impl AsyncFn() -> bool) -> f64 {
     let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
     while !has_joined.load(Ordering::Relaxed) {

@@ -23,8 +23,8 @@ const GRANTING: usize = 100;
 /// Shortest measurement. CPU time has a resolution of 10 ms per process.
 const LENGTH_MIN: Duration = Duration::from_secs(8);
 
-/// Returns the CPU time that kept leases cost all members together, in percent of a core. The CPU time that the members
-/// use without leases is subtracted.
+/// Returns the CPU time that kept leases cost all members together, in percent of a core. The CPU time that
+/// the members use without leases is subtracted.
 pub async fn cpu_percent(group: &ServerGroup, length: Duration) -> Result<f64> {
     let length = length.max(LENGTH_MIN);
     sleep(SETTLE).await;
@@ -71,8 +71,8 @@ async fn keep_alive(client: &EtcdClient, leases: &[i64], length: Duration) -> Re
     let (ask, asked) = mpsc::channel(DUE);
     // etcd sends the response headers only after the first request.
     ask.send(LeaseKeepAliveRequest { id: leases[0] }).await?;
-    let mut answers = client.lease().lease_keep_alive(ReceiverStream::new(asked)).await?.into_inner();
-    answers.message().await?.context("the stream of renewals ended")?;
+    let mut responses = client.lease().lease_keep_alive(ReceiverStream::new(asked)).await?.into_inner();
+    responses.message().await?.context("the stream of renewals ended")?;
     let end = Instant::now() + length;
     let mut looks = interval_at(Instant::now() + LOOK_INTERVAL, LOOK_INTERVAL);
     for due in leases.chunks(DUE).cycle() {
@@ -80,7 +80,7 @@ async fn keep_alive(client: &EtcdClient, leases: &[i64], length: Duration) -> Re
             ask.send(LeaseKeepAliveRequest { id: *id }).await?;
         }
         for id in due {
-            let renewed = answers.message().await?.context("the stream of renewals ended")?;
+            let renewed = responses.message().await?.context("the stream of renewals ended")?;
             ensure!(renewed.id == *id && renewed.ttl > 0, "lease {id} was not renewed: {renewed:?}");
         }
         looks.tick().await;

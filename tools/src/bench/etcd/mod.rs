@@ -1,5 +1,5 @@
-//! etcd's API, side by side with Debian's etcd. Both groups have three members on the same disk and get the same load from
-//! the same clients, one group at a time.
+//! etcd's API, side by side with Debian's etcd. Both groups have three members on the same disk and get the
+//! same load from the same clients, one group at a time.
 
 mod closed_loop;
 mod join;
@@ -82,9 +82,9 @@ async fn beside_etcd(plan: &BenchPlan, results: &mut Results) -> Result<()> {
         return Ok(());
     }
     let (cluster, _) = super::group(plan, MEMBERS).await?;
-    // The etcd members keep their data in the cluster's directory. They are declared after the cluster, so they are
-    // dropped first.
-    let etcd_members = RealEtcd::start_group(cluster.folder(), MEMBERS).await?;
+    // The etcd members keep their data in the cluster's directory. They are declared after the cluster, so
+    // they are dropped first.
+    let etcd_members = RealEtcd::start_group(cluster.directory(), MEMBERS).await?;
     let (pd, etcd) = (ServerGroup::of_pd(&cluster)?, ServerGroup::of_etcd(&etcd_members)?);
     for comparison in comparisons {
         results.add(comparison.rate, plan.in_time(comparison.figures(&pd, &etcd, plan.length)).await);

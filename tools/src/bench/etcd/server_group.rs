@@ -31,8 +31,8 @@ impl ServerGroup {
         self.pids.iter().map(|pid| cpu_s(*pid)).sum()
     }
 
-    /// Opens a connection to a member. Clients with consecutive numbers spread over all members, as the requests of etcd's
-    /// Go client do.
+    /// Opens a connection to a member. Clients with consecutive numbers spread over all members, as the
+    /// requests of etcd's Go client do.
     pub async fn connect(&self, number: usize) -> Result<EtcdClient> {
         let url = &self.urls[number % self.urls.len()];
         EtcdClient::connect(url).await.with_context(|| format!("connect to {} at {url}", self.name))

@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 pub struct BenchedWatches {
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
     /// Keeps the stream of requests open. The server ends the watches when it ends.
     _more: mpsc::Sender<WatchRequest>,
     /// Keeps the connection open.
@@ -30,22 +30,22 @@ impl BenchedWatches {
         let requests: Vec<WatchRequest> = keys.into_iter().map(create).collect();
         let (more, further_requests) = mpsc::channel(1);
         let requests = tokio_stream::iter(requests).chain(ReceiverStream::new(further_requests));
-        let answers = WatchClient::new(client.channel.clone()).watch(requests).await?.into_inner();
-        let mut stream = Self { answers, _more: more, _client: client };
+        let responses = WatchClient::new(client.channel.clone()).watch(requests).await?.into_inner();
+        let mut stream = Self { responses, _more: more, _client: client };
         while missing > 0 {
-            missing -= usize::from(stream.answer().await?.created);
+            missing -= usize::from(stream.respond().await?.created);
         }
         Ok(stream)
     }
 
-    /// Waits for the next answer. Returns the number of its events.
+    /// Waits for the next response. Returns the number of its events.
     pub async fn next(&mut self) -> Result<u64> {
-        Ok(self.answer().await?.events.len() as u64)
+        Ok(self.respond().await?.events.len() as u64)
     }
 
-    async fn answer(&mut self) -> Result<WatchResponse> {
-        let answer = self.answers.message().await?.context("the server has ended a stream of watches")?;
-        ensure!(!answer.canceled, "the server has cancelled a watch: {}", answer.cancel_reason);
-        Ok(answer)
+    async fn respond(&mut self) -> Result<WatchResponse> {
+        let response = self.responses.message().await?.context("the server has ended a stream of watches")?;
+        ensure!(!response.canceled, "the server has cancelled a watch: {}", response.cancel_reason);
+        Ok(response)
     }
 }

@@ -1,4 +1,5 @@
-//! The clients of the large cluster, and the latencies that they see. Each repeats a request until it succeeds.
+//! The clients of the large cluster, and the latencies that they see. Each repeats a request until it
+//! succeeds.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! The size of the large cluster, and its keys. Regions end where tables and keyspaces do, so that no rule asks for a split.
+//! The size of the large cluster, and its keys. Regions end where tables and keyspaces do, so that no rule
+//! asks for a split.
 
 use bytes::Bytes;
 use proto::metapb::Region;
@@ -29,8 +30,8 @@ impl Layout {
         Region { start_key: self.key(i), end_key: self.key(i + 1), ..self.size.region_without_keys(i, 0) }
     }
 
-    /// Returns the start key of Region number `i`. The keyspaces' raw keys come first, then the tables, and then the
-    /// keyspaces' transactional keys.
+    /// Returns the start key of Region number `i`. The keyspaces' raw keys come first, then the tables, and
+    /// then the keyspaces' transactional keys.
     pub fn key(&self, i: u64) -> Bytes {
         // This includes the start of the default keyspace and the end of the last one.
         let bounds = self.tenants + 2;

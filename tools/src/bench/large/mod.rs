@@ -1,6 +1,6 @@
-//! A large cluster as a whole: three members, 10 million Regions on 1,000 stores, 100,000 tables with rules and 100,000
-//! keyspaces, or all of that in proportion to another number of Regions. The stores report, clients request timestamps,
-//! Regions and changes of rules, and halfway through the leader is killed.
+//! A large cluster as a whole: three members, 10 million Regions on 1,000 stores, 100,000 tables with rules
+//! and 100,000 keyspaces, or all of that in proportion to another number of Regions. The stores report,
+//! clients request timestamps, Regions and changes of rules, and halfway through the leader is killed.
 
 mod clients;
 mod elections;
@@ -34,7 +34,8 @@ use super::{BenchPlan, heartbeats, known_regions, rules};
 const REGIONS: u64 = 10_000_000;
 /// The simulated stores do not split, and their Regions already end where keyspaces do.
 const PD_TOML: &str = "[keyspace]\nwait-region-split = false\n";
-/// Keyspaces that are created concurrently. Each names its ID, because they would otherwise contend for the next one.
+/// Keyspaces that are created concurrently. Each names its ID, because they would otherwise contend for the
+/// next one.
 const CREATORS: u64 = 32;
 const KEYSPACES: &str = "/pd/api/v2/keyspaces/id";
 const REPORTED_WITHIN: Duration = Duration::from_secs(600);
@@ -93,7 +94,7 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     let leader = cluster.wait_for_pd_leader().await?;
     let (at_kill, killed) = (counts(&cluster).await?, Instant::now());
     cluster.member(leader).kill()?;
-    known_regions::first_answer(&cluster, server.cluster_id, &layout.region(size.regions / 2)).await?;
+    known_regions::first_response(&cluster, server.cluster_id, &layout.region(size.regions / 2)).await?;
     let failover_ms = ms_since(killed);
     sleep(half).await;
     let mut at_end = counts(&cluster).await?;
@@ -116,8 +117,9 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     Ok(figures.chain(latencies.into_iter().flatten()).collect())
 }
 
-/// Waits until the stores have reported all Regions, because PD would otherwise ask for splits. Then creates the keyspaces
-/// and rules. Requests are repeated, so that a leader change is counted instead of ending the run.
+/// Waits until the stores have reported all Regions, because PD would otherwise ask for splits. Then creates
+/// the keyspaces and rules. Requests are repeated, so that a leader change is counted instead of ending the
+/// run.
 async fn fill(address: &str, layout: Layout) -> Result<()> {
     let (began, client) = (Instant::now(), ApiClient::new(address));
     eventually("the stores to report all Regions", REPORTED_WITHIN, async || {
@@ -158,7 +160,8 @@ struct Counts {
     peak_bytes: u64,
 }
 
-/// Returns zeros for a killed member. Fails if one has exited by itself, for example because it ran out of memory.
+/// Returns zeros for a killed member. Fails if one has exited by itself, for example because it ran out of
+/// memory.
 async fn counts(cluster: &Cluster) -> Result<Vec<Counts>> {
     let mut all = Vec::new();
     for member in cluster.members() {

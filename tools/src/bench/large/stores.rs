@@ -14,8 +14,8 @@ use crate::bench::heartbeats::{STORE_HEARTBEAT, store_stats};
 use crate::bench::regions::ClusterSize;
 
 pub const REGION_HEARTBEAT: Duration = Duration::from_secs(60);
-/// The first round creates the Regions, and takes this many times as long. Three members that each add 10 million Regions
-/// in a minute need more than two cores. The measurements begin after that round.
+/// The first round creates the Regions, and takes this many times as long. Three members that each add 10
+/// million Regions in a minute need more than two cores. The measurements begin after that round.
 const FIRST_ROUND_SLOWER: u64 = 3;
 /// A store reports a part of its Regions at each tick.
 const TICK: Duration = Duration::from_secs(1);

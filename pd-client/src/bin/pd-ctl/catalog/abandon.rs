@@ -1,4 +1,5 @@
-//! `adopt --abandon`: ends a switch at any step, so that tikv/pd has its cluster again. `adopt --accept-loss` lets one go on.
+//! `adopt --abandon`: ends a switch at any step, so that tikv/pd has its cluster again. `adopt --accept-loss`
+//! lets one go on.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,19 +16,20 @@ use proto::pdpb::Member;
 use tokio::time::timeout;
 
 use super::hand_back::{self, FILE, has_leader, skip_ids, state_at, wait_for_timestamps};
-use crate::answer::Answer;
 use crate::client::{self, Http};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::units::plain;
 
 /// Longest wait for the old etcd. It does not respond once it has lost its quorum.
 const OLD_MAX: Duration = Duration::from_secs(5);
-/// A new group starts at the old timestamp bound, so its timestamps can be this much above that while the clocks are still below.
+/// A new group starts at the old timestamp bound, so its timestamps can be this much above that while the
+/// clocks are still below.
 const TIMESTAMPS_AHEAD_NS: u64 = 5_000_000_000;
 
 /// `urls` are those of members of either group.
-pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Result<Answer, Failure> {
+pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Result<CommandOutput, Failure> {
     let http = &at(&session.http, client::endpoints(urls)?)?;
     let mut ours = state_at(http, http.endpoints()).await;
     if ours.is_none() {
@@ -50,7 +52,7 @@ pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Resul
                 true => format!("Delete {FILE}, unless it is from another cluster.\n"),
                 false => String::new(),
             };
-            return Ok(Answer::words(format!(
+            return Ok(CommandOutput::words(format!(
                 "tikv/pd has cluster {}, and no switch is allowed.\n{left}",
                 old.cluster_id()
             )));
@@ -68,7 +70,8 @@ pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Resul
     }
     // A group that has found its fence gone has nothing to hand back.
     ours.take_if(|(_, state)| state.handed_back.as_ref().is_some_and(|stopped| stopped.abandoned));
-    // Without a leader, the group cannot hand anything back. A later one finds the fence gone, and does not serve.
+    // Without a leader, the group cannot hand anything back. A later one finds the fence gone, and does not
+    // serve.
     if let Some((endpoint, HandBack { handed_back: None, .. })) = ours.as_ref().filter(|_| holder.is_some())
         && !has_leader(http, std::slice::from_ref(endpoint)).await
     {
@@ -97,7 +100,7 @@ async fn hand_back(
     endpoint: String,
     state: HandBack,
     old: Option<OldGroup>,
-) -> Result<Answer, Failure> {
+) -> Result<CommandOutput, Failure> {
     let target = match (&state.handed_back, old) {
         (Some(stopped), _) => Some(stopped.urls.clone()).filter(|urls| !urls.is_empty()),
         (None, _) if state.has_old_group => None,
@@ -130,7 +133,7 @@ async fn hand_back(
 }
 
 /// Lets tikv/pd lead again without the records of the new group.
-async fn remove_fence(http: &Http, old: &OldGroup, holder: &Member) -> Result<Answer, Failure> {
+async fn remove_fence(http: &Http, old: &OldGroup, holder: &Member) -> Result<CommandOutput, Failure> {
     for url in at(http, holder.client_urls.clone())?.endpoints() {
         let reply = http.ask(url, &Method::GET, "/pd/api/v2/hand-back", None, true).await;
         if reply.is_ok_and(|reply| {
@@ -161,7 +164,7 @@ async fn remove_fence(http: &Http, old: &OldGroup, holder: &Member) -> Result<An
     };
     old.receive(records, 0, true).await.map_err(hand_back::local)?;
     wait_for_timestamps(old, "see its log").await?;
-    Ok(Answer::words(format!(
+    Ok(CommandOutput::words(format!(
         "tikv/pd serves cluster {} as it was before the switch.\n{restart}.\n",
         old.cluster_id()
     )))
@@ -182,13 +185,13 @@ fn at(http: &Http, urls: Vec<String>) -> Result<Http, Failure> {
 }
 
 /// Tells the member that waits for the old etcd to go on without it.
-pub async fn accept_loss(http: &Http) -> Result<Answer, Failure> {
+pub async fn accept_loss(http: &Http) -> Result<CommandOutput, Failure> {
     let mut reasons = String::new();
     for endpoint in http.endpoints() {
         match http.ask(endpoint, &Method::POST, "/pd/api/v2/switch/accept-loss", None, true).await {
             Ok(reply) if reply.status.is_success() => {
                 let text = "The switch goes on without the last writes to the old etcd. If it had any, restart TiDB and TiCDC.\n";
-                return Ok(Answer::words(text));
+                return Ok(CommandOutput::words(text));
             }
             Ok(reply) => {
                 reasons += &format!("{endpoint}: [{}] {}\n", reply.status.as_u16(), plain(reply.body.trim()));

@@ -1,5 +1,5 @@
-//! `adopt`: shows which data `pd-server --adopt` would copy from the cluster of a running tikv/pd. It can also allow the members of
-//! that tikv/pd to be replaced in place.
+//! `adopt`: shows which data `pd-server --adopt` would copy from the cluster of a running tikv/pd. It can
+//! also allow the members of that tikv/pd to be replaced in place.
 
 use http::Method;
 use pd_client::old_group::{Holder, KINDS, Kind, OldGroup};
@@ -7,9 +7,9 @@ use proto::mvccpb::KeyValue;
 use serde_json::{Value, json};
 
 use super::abandon;
-use crate::answer::Answer;
 use crate::client::{self, Http};
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure};
 use crate::session::Session;
 
@@ -34,7 +34,7 @@ pub fn command() -> Command {
     ))
 }
 
-async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn run(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let (abandons, accepts_loss) = (args.is_set("abandon"), args.is_set("accept-loss"));
     if (abandons || accepts_loss) && (args.is_set("check") || args.is_set("allow")) {
         return Err(Failure::typed(
@@ -58,7 +58,7 @@ struct Row {
     left_out: Option<&'static str>,
 }
 
-async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [url] = args.exactly()?;
     let allows = args.is_set("allow") && !args.is_set("check");
     if !args.is_set("check") && !allows {
@@ -117,7 +117,7 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     let part = |is_taken: bool| -> Vec<Value> {
         rows.iter().filter(|row| row.left_out.is_none() == is_taken).map(row).collect()
     };
-    let answer = json!({
+    let response = json!({
         "cluster_id": old.cluster_id(),
         "obstacle": obstacle,
         "warnings": warnings,
@@ -125,7 +125,7 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
         "stays_behind": part(false),
     });
     let code = if obstacle.is_some() { FAILED } else { 0 };
-    Ok(Answer { code, ..Answer::with_json(text, answer.to_string()) })
+    Ok(CommandOutput { code, ..CommandOutput::with_json(text, response.to_string()) })
 }
 
 async fn regions(http: &Http) -> Result<u64, Failure> {

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::number;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show};
 use crate::session::Session;
@@ -55,7 +55,7 @@ fn group(args: &Args) -> Result<String, Failure> {
     })
 }
 
-async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     if args.is_set("table-id") || args.is_set("partition-id") {
         let group = group(&args)?;
@@ -73,7 +73,7 @@ fn delete(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(delete.show(Show::ServerText).with_error_prefix("Failed to delete affinity group: "))
 }
 
-async fn update(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn update(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let group = group(&args)?;
     let missing = |flag: &str| Failure::typed(format!("--{flag} is required\n"));
@@ -89,12 +89,12 @@ async fn update(session: Session, args: Args) -> Result<Answer, Failure> {
 }
 
 /// The response with an indent of two spaces. A list of groups is shown without the name of the list.
-async fn shown(request: &ApiRequest, session: &Session) -> Result<Answer, Failure> {
+async fn shown(request: &ApiRequest, session: &Session) -> Result<CommandOutput, Failure> {
     let found = request.send(session).await?;
-    let mut answer: Value =
+    let mut response: Value =
         serde_json::from_str(&found.text).map_err(|error| Failure::local(format!("{PATH}: {error}\n")))?;
-    let shown = answer.get_mut("affinity_groups").map(Value::take).unwrap_or(answer);
-    Ok(Answer::json_trimmed(format!("{shown:#}"), None))
+    let shown = response.get_mut("affinity_groups").map(Value::take).unwrap_or(response);
+    Ok(CommandOutput::json_trimmed(format!("{shown:#}"), None))
 }
 
 #[cfg(test)]

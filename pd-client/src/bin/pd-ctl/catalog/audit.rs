@@ -6,8 +6,8 @@ use api::{AuditEntry, AuditList};
 
 use super::ago_ms;
 use super::cluster::ask_members;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure};
 use crate::session::Session;
 use crate::units::{moment, plain};
@@ -19,7 +19,7 @@ pub fn command() -> Command {
         .flag(Flag::text("until", None, "omit changes more recent than this, such as 10m"))
 }
 
-async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let since_ms = ago_ms("since", args.flag("since").unwrap_or_default())?;
     let mut path = format!("/pd/api/v2/audit?since_ms={since_ms}");
@@ -36,8 +36,8 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
         return Err(Failure::local(format!("no member returned its audit log: {}\n", missing.join("; "))));
     }
     let json = serde_json::to_string(&lists).unwrap_or_default();
-    let answer = Answer::with_json(text(&lists, &missing), json);
-    Ok(Answer { code: if missing.is_empty() { 0 } else { FAILED }, ..answer })
+    let response = CommandOutput::with_json(text(&lists, &missing), json);
+    Ok(CommandOutput { code: if missing.is_empty() { 0 } else { FAILED }, ..response })
 }
 
 /// One line for each change, the oldest first. The members whose log is missing follow.
@@ -103,7 +103,7 @@ mod tests {
         let lists = [list("pd-2", 61_000, "a\n\u{1b}[2J"), list("pd-1", 1_000, "")];
         let expected = "1970-01-01T00:00:01Z pd-1: certificate \"ops\" (pd-ctl) from 10.0.0.1:5: POST /a; config.a: 1 -> nothing\n\
                         1970-01-01T00:01:01Z pd-2: certificate \"ops\" (pd-ctl) from 10.0.0.1:5: POST /a; config.a: 1 -> a\u{fffd}\u{fffd}[2J\n\
-                        the changes of one member are missing: pd-3: no answer\n";
-        assert_eq!(text(&lists, &["pd-3: no answer".to_owned()]), expected);
+                        the changes of one member are missing: pd-3: no response\n";
+        assert_eq!(text(&lists, &["pd-3: no response".to_owned()]), expected);
     }
 }

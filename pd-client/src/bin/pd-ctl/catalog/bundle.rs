@@ -1,5 +1,5 @@
-//! `bundle`: one archive with everything that a bug report needs. What cannot be read is listed in it instead, because a
-//! broken cluster needs the archive most.
+//! `bundle`: one archive with everything that a bug report needs. What cannot be read is listed in it
+//! instead, because a broken cluster needs the archive most.
 
 mod scrub;
 
@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use super::draft::{Draft, failed, refuse_existing};
 use super::snapshot::DUMPED;
 use super::{ago_ms, cluster};
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::ApiRequest;
 use crate::session::Session;
@@ -44,7 +44,7 @@ pub fn command() -> Command {
         ))
 }
 
-async fn bundle(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn bundle(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.at_most(1)?;
     let (since_ms, redacts) =
         (ago_ms("since", args.flag("since").unwrap_or_default())?, args.is_set("redact"));
@@ -79,7 +79,11 @@ async fn bundle(session: Session, args: Args) -> Result<Answer, Failure> {
         .and_then(|()| draft.keep(&path))
         .map_err(|error| failed(&path, &error))?;
     let missing: String = missing.lines().map(|line| format!("missing {}\n", units::plain(line))).collect();
-    Ok(Answer::words(format!("{}: {}\n{missing}", path.display(), units::count(files.len() as u64, "file"))))
+    Ok(CommandOutput::words(format!(
+        "{}: {}\n{missing}",
+        path.display(),
+        units::count(files.len() as u64, "file")
+    )))
 }
 
 async fn of_member(session: &Session, url: &str, since_ms: u64, redacts: bool) -> [Part; 3] {

@@ -1,5 +1,5 @@
-//! Checkers, which repair single Regions: show, pause and resume them. tikv/pd's `pd-ctl` has no such command. We need
-//! it because a paused checker can block a repair.
+//! Checkers, which repair single Regions: show, pause and resume them. tikv/pd's `pd-ctl` has no such
+//! command. We need it because a paused checker can block a repair.
 
 use serde_json::json;
 

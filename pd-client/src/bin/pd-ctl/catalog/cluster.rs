@@ -6,9 +6,9 @@ use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::answer::Answer;
 use crate::client;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::{Failure, FailureKind};
 use crate::request::{ApiRequest, Show};
 use crate::session::Session;
@@ -76,16 +76,16 @@ fn resolved(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get("/pd/api/v1/min-resolved-ts").with_error_prefix("Failed to get min resolved ts: "))
 }
 
-async fn round_trip(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn round_trip(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let begun = Instant::now();
     let ask = ApiRequest::get("/pd/api/v1/ping").with_error_prefix("Failed to ping: ");
     ask.send(&session).await?;
-    Ok(Answer::words(format!("time: {:?}\n", begun.elapsed())))
+    Ok(CommandOutput::words(format!("time: {:?}\n", begun.elapsed())))
 }
 
 /// Each member has its own log, so without an address the level is set on all of them.
-async fn level(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn level(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.at_most(2)?;
     let level = args.word(0).ok_or_else(Failure::usage)?;
     let body = json!(level);
@@ -94,7 +94,7 @@ async fn level(session: Session, args: Args) -> Result<Answer, Failure> {
         None => members(&session).await?,
     };
     let (mut done, mut failures) = (Vec::new(), Vec::new());
-    // A member that does not answer must not keep the others from getting the level.
+    // A member that does not respond must not keep the others from getting the level.
     for target in targets {
         match level_of(&session, &target, &body).await {
             Ok(()) => done.push(target),
@@ -108,7 +108,7 @@ async fn level(session: Session, args: Args) -> Result<Answer, Failure> {
         return Err(failures.swap_remove(at).1.advise("valid levels are fatal, error, warn, info and debug"));
     }
     match failures.into_iter().next() {
-        None => Ok(Answer::words("Success!\n")),
+        None => Ok(CommandOutput::words("Success!\n")),
         Some((member, failure)) if done.is_empty() => Err(failure.advise(format!("this failed on {member}"))),
         Some((member, failure)) => {
             Err(failure
@@ -128,33 +128,33 @@ async fn level_of(session: &Session, member: &str, level: &Value) -> Result<(), 
     Err(Failure::refused(reply.status, words))
 }
 
-/// One client address of each member. Any member can answer this, even without a leader.
+/// One client address of each member. Any member ca response to this, even without a leader.
 pub(super) async fn members(session: &Session) -> Result<Vec<String>, Failure> {
-    let answer = ApiRequest::get("/pd/api/v1/health")
+    let response = ApiRequest::get("/pd/api/v1/health")
         .with_error_prefix("Failed to get members: ")
         .send(session)
         .await?;
-    let members: Value = serde_json::from_str(&answer.text)
+    let members: Value = serde_json::from_str(&response.text)
         .map_err(|error| Failure::local(format!("the member list has an unexpected format: {error}\n")))?;
     let listed = members.as_array().into_iter().flatten();
     listed.filter_map(|member| member["client_urls"][0].as_str()).map(endpoint).collect()
 }
 
-/// Sends a request to each member, for data that only this member has. A member that does not answer must not hide the
-/// answers of the others. So the second list names the missing members, with the reasons.
+/// Sends a request to each member, for data that only this member has. A member that does not respond must
+/// not hide the responds of the others. So the second list names the missing members, with the reasons.
 pub(super) async fn ask_members<T: DeserializeOwned>(
     session: &Session,
     path: &str,
     body: Option<&Value>,
 ) -> Result<(Vec<T>, Vec<String>), Failure> {
-    let (mut answers, mut missing) = (Vec::new(), Vec::new());
+    let (mut responses, mut missing) = (Vec::new(), Vec::new());
     for member in members(session).await? {
         match ask_member(session, &member, path, body).await {
-            Ok(answer) => answers.push(answer),
+            Ok(response) => responses.push(response),
             Err(reason) => missing.push(format!("{member}: {}", reason.trim_end())),
         }
     }
-    Ok((answers, missing))
+    Ok((responses, missing))
 }
 
 async fn ask_member<T: DeserializeOwned>(

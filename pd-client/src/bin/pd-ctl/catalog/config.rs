@@ -5,15 +5,15 @@ use http::StatusCode;
 use serde_json::{Map, Number, Value, json};
 
 use super::{affinity, placement, region_label};
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::{Failure, FailureKind};
 use crate::request::{ApiRequest, Show};
 use crate::session::Session;
 use crate::units;
 
-/// Items that `config show` leaves out. They are old names of other items, or lists for which there are better
-/// commands.
+/// Items that `config show` leaves out. They are old names of other items, or lists for which there are
+/// better commands.
 const NOISY: [&str; 14] = [
     "schedulers-v2",
     "schedulers-payload",
@@ -34,7 +34,8 @@ const NOISY: [&str; 14] = [
 /// Route of the limits of calls, and of the switch of the audit log.
 const SERVICE_MIDDLEWARE: &str = "/pd/api/v1/service-middleware/config";
 
-/// Scripts for tikv/pd pass this flag, so it is accepted. It has no effect, because every answer comes from PD.
+/// Scripts for tikv/pd pass this flag, so it is accepted. It has no effect, because every response comes from
+/// PD.
 pub const FROM_PD: Flag = Flag {
     former_name: Some("from_api_server"),
     ..Flag::switch("from_pd", None, "read data from PD rather than microservice")
@@ -129,7 +130,7 @@ fn section(args: &Args, section: &str) -> Result<ApiRequest, Failure> {
 }
 
 /// The sections that people change, sorted by name.
-async fn main_items(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn main_items(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let whole = section(&args, "")?.send(&session).await?;
     let mut config: Value = serde_json::from_str(&whole.text)
         .map_err(|error| Failure::local(format!("Failed to unmarshal config: {error}\n")))?;
@@ -139,7 +140,7 @@ async fn main_items(session: Session, args: Args) -> Result<Answer, Failure> {
     }
     let text = serde_json::to_string_pretty(&shown)
         .map_err(|error| Failure::local(format!("Failed to marshal config: {error}\n")))?;
-    Ok(Answer::json_trimmed(text, None))
+    Ok(CommandOutput::json_trimmed(text, None))
 }
 
 /// The items that people set, by their short names.
@@ -162,7 +163,7 @@ fn without_noise(section: Value) -> Value {
 }
 
 /// Sets an item. If PD refuses the value, the error says which values the item accepts.
-async fn set_item(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn set_item(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [name, value] = args.exactly()?;
     let done = change(name, value).send(&session).await;
     let Err(failure) = done else { return done };
@@ -199,8 +200,8 @@ fn takes(items: &[ConfigItem], name: &str) -> Option<String> {
     Some(units::plain(&text))
 }
 
-/// Sets one item. As in tikv/pd's tool, a value that looks like a number is sent as a number, and any other as a
-/// string. A list such as `["zone","host"]` becomes `zone,host`.
+/// Sets one item. As in tikv/pd's tool, a value that looks like a number is sent as a number, and any other
+/// as a string. A list such as `["zone","host"]` becomes `zone,host`.
 pub fn change(name: &str, value: &str) -> ApiRequest {
     let value = match (value.parse::<i64>(), value.parse::<f64>()) {
         (Ok(whole), _) => json!(whole),

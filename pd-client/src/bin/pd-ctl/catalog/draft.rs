@@ -52,9 +52,9 @@ impl Draft {
     pub fn keep(self, target: &Path) -> io::Result<()> {
         fs::rename(&self.path, target)?;
         // The new name must survive a power cut, too.
-        let folder =
-            target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        File::open(folder)?.sync_all()
+        let directory =
+            target.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        File::open(directory)?.sync_all()
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::UNIX_EPOCH;
 use api::EventList;
 
 use super::ago_ms;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::escaped;
 use crate::session::Session;
@@ -29,7 +29,7 @@ pub fn command() -> Command {
         .flag(Flag::text("store", None, "only events of these stores, such as 4 or zone=z1"))
 }
 
-async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let mut path = match (args.flag("since"), args.flag("around")) {
         (Some(_), Some(_)) => return Err(Failure::typed("only one of --since and --around can be given\n")),
@@ -60,7 +60,11 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
         format!("{}  {:9}  {text}", units::moment(event.at_ms), event.kind)
     }));
     lines.extend(lines.is_empty().then(|| "no events in this time".to_owned()));
-    Ok(Answer::listing(session.form, lines.iter().map(|line| units::plain(line) + "\n").collect(), json))
+    Ok(CommandOutput::listing(
+        session.form,
+        lines.iter().map(|line| units::plain(line) + "\n").collect(),
+        json,
+    ))
 }
 
 /// A time in UTC, with or without seconds. Without a date, it is the most recent such time.

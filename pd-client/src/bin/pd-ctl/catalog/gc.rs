@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::keyspace_range::KEYSPACE_MAX;
 use super::number;
-use crate::answer::Answer;
 use crate::client::nobody;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
@@ -94,7 +94,7 @@ struct AllView {
     global_gc_barriers: Option<Vec<BarrierView>>,
 }
 
-async fn of_keyspace(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn of_keyspace(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [id] = args.exactly()?;
     let id = match u32::try_from(number(id)?) {
         Ok(id) if id == NO_KEYSPACE || u64::from(id) <= KEYSPACE_MAX => id,
@@ -125,7 +125,7 @@ async fn of_keyspace(session: Session, args: Args) -> Result<Answer, Failure> {
     })
 }
 
-async fn of_all(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn of_all(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let client = connect(&session, &args).await?;
     let (states, global) = client.get_all_gc_states().await.map_err(|error| failed(&error))?;
@@ -162,9 +162,9 @@ fn failed(error: &pd_client::Error) -> Failure {
         .advise("`pd-ctl health` shows the members")
 }
 
-fn shown(view: &impl Serialize) -> Result<Answer, Failure> {
+fn shown(view: &impl Serialize) -> Result<CommandOutput, Failure> {
     let text = serde_json::to_string_pretty(view).map_err(|error| Failure::local(format!("{error}\n")))?;
-    Ok(Answer::json_trimmed(text, None))
+    Ok(CommandOutput::json_trimmed(text, None))
 }
 
 fn view(state: GcState, with_expired: bool) -> StateView {

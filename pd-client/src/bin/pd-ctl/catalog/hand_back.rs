@@ -1,9 +1,9 @@
 //! `hand-back`: moves the cluster to a tikv/pd.
 //!
-//! The tikv/pd stays fenced, this group stops for good, its last records go into a file and from there to the tikv/pd, and the
-//! fence is removed. Each step follows from the state of the two groups and the file, so the command can be repeated after any
-//! interruption. In place, the members write the records into tikv/pd's files themselves, and the file is only a
-//! fallback.
+//! The tikv/pd stays fenced, this group stops for good, its last records go into a file and from there to the
+//! tikv/pd, and the fence is removed. Each step follows from the state of the two groups and the file, so the
+//! command can be repeated after any interruption. In place, the members write the records into tikv/pd's
+//! files themselves, and the file is only a fallback.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -25,9 +25,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::draft::{Draft, failed};
 use super::snapshot;
-use crate::answer::Answer;
 use crate::client::{self, Http};
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure, FailureKind};
 use crate::request::ApiRequest;
 use crate::session::Session;
@@ -40,7 +40,8 @@ const LATE_OWNER: &str = "hand-back";
 const PAUSE: Duration = Duration::from_millis(50);
 const RESTART_PAUSE: Duration = Duration::from_millis(250);
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
-/// Longest wait for the last leader to confirm that it has stopped. It has timestamps for only 3 s, and gets no more.
+/// Longest wait for the last leader to confirm that it has stopped. It has timestamps for only 3 s, and gets
+/// no more.
 const LEADER_MAX: Duration = Duration::from_secs(10);
 /// Longest wait for a step that needs no person.
 const STEP_MAX: Duration = Duration::from_secs(60);
@@ -65,7 +66,7 @@ pub fn command() -> Command {
     .flag(Flag::text("file", Some(FILE), "where the records are kept until tikv/pd has them"))
 }
 
-async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn run(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let urls = match args.is_set("in-place") {
         true => args.exactly::<0>().map(|_| None)?,
         false => Some(client::endpoints(args.exactly::<1>()?[0])?),
@@ -77,11 +78,15 @@ async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
 }
 
 async fn state(session: &Session) -> Result<HandBack, Failure> {
-    why::read_answer(session, &ApiRequest::get(ROUTE)).await.map(|(_, state)| state)
+    why::read_response(session, &ApiRequest::get(ROUTE)).await.map(|(_, state)| state)
 }
 
 /// Hands the cluster back to the tikv/pd at `urls`, or else in place.
-pub async fn execute(session: &Session, urls: Option<Vec<String>>, file: &Path) -> Result<Answer, Failure> {
+pub async fn execute(
+    session: &Session,
+    urls: Option<Vec<String>>,
+    file: &Path,
+) -> Result<CommandOutput, Failure> {
     let http = &session.http;
     let targets = urls.as_deref().unwrap_or(http.endpoints());
     match state(session).await {
@@ -127,7 +132,8 @@ pub async fn execute(session: &Session, urls: Option<Vec<String>>, file: &Path) 
     deliver(http, targets, last, file).await.map_err(again)
 }
 
-/// Two tikv/pds with the same records would give out the same IDs, so a group that has stopped keeps its target.
+/// Two tikv/pds with the same records would give out the same IDs, so a group that has stopped keeps its
+/// target.
 fn check_target(stopped: &HandedBack, urls: Option<&[String]>) -> Result<(), Failure> {
     if urls.unwrap_or_default() == stopped.urls {
         return Ok(());
@@ -166,7 +172,7 @@ pub async fn has_leader(http: &Http, urls: &[String]) -> bool {
     groups.iter().flatten().any(|group| group.leader_url().is_some())
 }
 
-async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result<Answer, Failure> {
+async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result<CommandOutput, Failure> {
     let (mut obstacles, mut text) = (state.obstacles.clone(), String::new());
     if state.handed_back.is_some() {
         obstacles.push(
@@ -236,9 +242,9 @@ async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result
         false => format!("Cluster {} cannot be handed back:\n{}", state.cluster_id, lines("  ", &obstacles)),
     };
     let json = json!({"cluster_id": state.cluster_id, "obstacles": obstacles, "warnings": state.warnings});
-    Ok(Answer {
+    Ok(CommandOutput {
         code: if obstacles.is_empty() { 0 } else { FAILED },
-        ..Answer::with_json(text, json.to_string())
+        ..CommandOutput::with_json(text, json.to_string())
     })
 }
 
@@ -271,7 +277,8 @@ async fn retire(
     })
 }
 
-/// Gives a new tikv/pd the ID of the cluster and a fence, and waits for its restart. This group still serves meanwhile.
+/// Gives a new tikv/pd the ID of the cluster and a fence, and waits for its restart. This group still serves
+/// meanwhile.
 async fn fence(http: &Http, state: &HandBack, urls: &[String]) -> Result<OldGroup, Failure> {
     let (cluster_id, mut is_announced, mut reported) = (cluster_id(state)?, false, Instant::now());
     loop {
@@ -345,7 +352,12 @@ fn report_wait(reported: &mut Instant, reason: &str) {
 }
 
 /// Waits for the tikv/pd, gives it the records of the file, and waits until it serves.
-async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -> Result<Answer, Failure> {
+async fn deliver(
+    http: &Http,
+    urls: &[String],
+    last: LastRecords,
+    file: &Path,
+) -> Result<CommandOutput, Failure> {
     let LastRecords { head, mut records, stopped: HandedBack { mut keeps_etcd, etcd_log, .. } } = last;
     let (mut reported, mut changed) = (Instant::now(), None);
     let old = loop {
@@ -423,7 +435,7 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
     if let Err(error) = fs::remove_file(file) {
         text += &format!("Delete {}, which is no longer needed: {error}\n", file.display());
     }
-    Ok(Answer::words(text))
+    Ok(CommandOutput::words(text))
 }
 
 pub async fn wait_for_timestamps(old: &OldGroup, advice: &str) -> Result<(), Failure> {
@@ -436,7 +448,8 @@ pub async fn wait_for_timestamps(old: &OldGroup, advice: &str) -> Result<(), Fai
     timeout(STEP_MAX, serves).await.map_err(failed)
 }
 
-/// Raises the last IDs in these records above all that another PD may have allocated from them. Returns their timestamp bound.
+/// Raises the last IDs in these records above all that another PD may have allocated from them. Returns their
+/// timestamp bound.
 pub fn skip_ids(cluster_id: u64, records: &mut BTreeMap<Bytes, Bytes>) -> u64 {
     let keys = ClusterKeys::new(cluster_id);
     let number = |key: String| {
@@ -456,12 +469,16 @@ pub fn skip_ids(cluster_id: u64, records: &mut BTreeMap<Bytes, Bytes>) -> u64 {
 }
 
 /// The result if there is neither this group nor the file, but a tikv/pd.
-async fn without_records(http: &Http, urls: &[String], file: &Path) -> Option<Result<Answer, Failure>> {
+async fn without_records(
+    http: &Http,
+    urls: &[String],
+    file: &Path,
+) -> Option<Result<CommandOutput, Failure>> {
     let old = OldGroup::connect_with_tls(urls.first()?, http.tls().clone()).await.ok()?;
     let cluster_id = old.cluster_id();
     match old.as_recipient(cluster_id).await.ok()? {
         Recipient::Serving { returned: Some(_) } => {
-            Some(Ok(Answer::words(format!("tikv/pd serves cluster {cluster_id}, which was handed back earlier.\n"))))
+            Some(Ok(CommandOutput::words(format!("tikv/pd serves cluster {cluster_id}, which was handed back earlier.\n"))))
         }
         Recipient::Fenced => Some(Err(Failure::local(format!(
             "tikv/pd waits for the records, but this group does not respond, and {} does not exist\n",

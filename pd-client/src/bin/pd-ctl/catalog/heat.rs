@@ -3,8 +3,8 @@
 use api::{HeatMap, HotRegion, TableRange};
 
 use super::ago_ms;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::escaped;
 use crate::session::Session;
@@ -22,7 +22,7 @@ pub fn command() -> Command {
     .flag(Flag::text("table", None, "only this table, such as orders, shop.orders or t_118"))
 }
 
-async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.at_most(1)?;
     let since_ms = ago_ms("since", args.flag("since").unwrap_or_default())?;
     let mut path =
@@ -34,7 +34,7 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
     }
     let (json, map): (_, HeatMap) = why::read(&session, path).await?;
     let Some(first) = map.hottest.first() else {
-        return Ok(Answer::listing(
+        return Ok(CommandOutput::listing(
             session.form,
             "no region stood out in this time; the load is recorded once a minute\n".to_owned(),
             json,
@@ -56,5 +56,9 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
     };
     let header = ["REGION", "STORE", "PEAK", "AT", "COVERS"].map(str::to_owned);
     let text = table::lines(header.into(), map.hottest.iter().map(row).collect());
-    Ok(Answer::listing(session.form, format!("{text}next: pd-ctl why region {}\n", first.region), json))
+    Ok(CommandOutput::listing(
+        session.form,
+        format!("{text}next: pd-ctl why region {}\n", first.region),
+        json,
+    ))
 }

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::cluster::ask_members;
 use super::number_or;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure};
 use crate::request::ApiRequest;
 use crate::session::Session;
@@ -65,7 +65,7 @@ struct History {
 }
 
 /// A member records the history only while it leads, so this asks all members.
-async fn history(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn history(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let filter = history_filter(&args)?;
     let path = "/pd/api/v1/hotspot/regions/history";
     let (found, missing) = ask_members::<History>(&session, path, Some(&filter)).await?;
@@ -81,7 +81,10 @@ async fn history(session: Session, args: Args) -> Result<Answer, Failure> {
     for reason in &missing {
         let _ = writeln!(text, "the history of one member is missing: {}", plain(reason));
     }
-    Ok(Answer { code: if missing.is_empty() { 0 } else { FAILED }, ..Answer::with_json(text, json) })
+    Ok(CommandOutput {
+        code: if missing.is_empty() { 0 } else { FAILED },
+        ..CommandOutput::with_json(text, json)
+    })
 }
 
 /// The body of the request: a time in ms since 1970, and conditions as pairs of a key and a value.

@@ -7,8 +7,8 @@ use serde_json::{Map, Value, json};
 
 use super::keyspace_range::{bounds, checked};
 use super::number;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
@@ -154,12 +154,12 @@ fn ask_list(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(path).show(Show::Trimmed).with_error_prefix("Failed to list keyspace:  ").on_stderr())
 }
 
-fn range_of_id(args: &Args) -> Result<Answer, Failure> {
+fn range_of_id(args: &Args) -> Result<CommandOutput, Failure> {
     let [id] = args.exactly()?;
     Ok(shown(args, checked(number(id)?)?))
 }
 
-async fn range_of_name(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn range_of_name(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [name] = args.exactly()?;
     let found =
         named(name).with_error_prefix("Failed to get the keyspace:  ").on_stderr().send(&session).await?;
@@ -170,10 +170,10 @@ async fn range_of_name(session: Session, args: Args) -> Result<Answer, Failure> 
     Ok(shown(&args, checked(id)?))
 }
 
-fn shown(args: &Args, id: u64) -> Answer {
+fn shown(args: &Args, id: u64) -> CommandOutput {
     let (start, end) = bounds(if args.is_set("raw") { b'r' } else { b'x' }, id);
     let shown = json!({ "end_key": hex::encode(end), "start_key": hex::encode(start) });
-    Answer::json_trimmed(format!("{shown:#}"), None)
+    CommandOutput::json_trimmed(format!("{shown:#}"), None)
 }
 
 /// Sets a group with one placement rule, which overrides all others for the keys of the keyspace.

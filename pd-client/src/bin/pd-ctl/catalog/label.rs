@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::answer::Answer;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, escaped};
 use crate::session::Session;
@@ -36,8 +36,9 @@ fn stores(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(path).with_error_prefix("Failed to get stores through label: ").columns(&STORES))
 }
 
-/// Number of Regions per isolation level, and the level of each Region. If a level is given, only its Regions.
-async fn isolation(session: Session, args: Args) -> Result<Answer, Failure> {
+/// Number of Regions per isolation level, and the level of each Region. If a level is given, only its
+/// Regions.
+async fn isolation(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.at_most(1)?;
     let replication = read(&session, "/pd/api/v1/config/replicate").await?;
     let stores = read(&session, "/pd/api/v1/stores").await?;
@@ -63,7 +64,7 @@ async fn isolation(session: Session, args: Args) -> Result<Answer, Failure> {
         }
     }
     let text = format!("label-count:map[{}],region-map:map[{}]\n", pairs(&counts), pairs(&of_region));
-    Ok(Answer::words(text))
+    Ok(CommandOutput::words(text))
 }
 
 /// The first level at which no two replicas have the same value.
@@ -90,9 +91,9 @@ fn isolated_by<'a>(places: &[&Value], levels: &[&'a str]) -> &'a str {
 }
 
 async fn read(session: &Session, path: &str) -> Result<Value, Failure> {
-    let answer =
+    let response =
         ApiRequest::get(path).with_error_prefix("Failed to get label isolation: ").send(session).await?;
-    serde_json::from_str(&answer.text).map_err(|error| Failure::local(format!("{path}: {error}\n")))
+    serde_json::from_str(&response.text).map_err(|error| Failure::local(format!("{path}: {error}\n")))
 }
 
 fn list<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {

@@ -3,8 +3,8 @@
 use api::StoreLoss;
 
 use super::store_path;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::{units, why};
@@ -22,10 +22,10 @@ pub fn command() -> Command {
     )
 }
 
-async fn of_store(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn of_store(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let id = store_path(&args)?;
     let (json, loss) = why::read(&session, format!("/pd/api/v2/loss/store/{id}")).await?;
-    Ok(Answer::with_json(lines(&loss).join("\n") + "\n", json))
+    Ok(CommandOutput::with_json(lines(&loss).join("\n") + "\n", json))
 }
 
 fn lines(loss: &StoreLoss) -> Vec<String> {

@@ -4,8 +4,8 @@ use api::{Health, Severity};
 use http::Method;
 use serde_json::Value;
 
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
@@ -31,12 +31,13 @@ pub fn command() -> Command {
     )
 }
 
-/// The task is only a lock, so it is granted whatever the state of the cluster. The warning goes to standard error.
-async fn set(session: Session, args: Args) -> Result<Answer, Failure> {
+/// The task is only a lock, so it is granted whatever the state of the cluster. The warning goes to standard
+/// error.
+async fn set(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let post = ApiRequest::post(task(&args)?, Value::from(args.flag("desc").unwrap_or_default()));
     let request =
         ApiRequest { method: Method::PUT, ..post }.with_error_prefix("Failed to set maintenance task: ");
-    let answer = request.send(&session).await?;
+    let response = request.send(&session).await?;
     let health = why::read::<Health>(&session, health::PATH.to_owned()).await;
     for check in health
         .iter()
@@ -48,7 +49,7 @@ async fn set(session: Session, args: Args) -> Result<Answer, Failure> {
             units::plain(&check.summary)
         );
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn show(args: &Args) -> Result<ApiRequest, Failure> {

@@ -3,8 +3,8 @@
 use api::MemberList;
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Form};
 use crate::command::{Args, Command, Work};
+use crate::command_output::{CommandOutput, Form};
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
@@ -49,26 +49,26 @@ pub fn command() -> Command {
     ])
 }
 
-/// Lists the members. tikv/pd's answer does not say who votes, and its version is that of the protocol, the same for
-/// all. The table also has the role and the program version of each member.
-async fn members(session: Session, args: Args) -> Result<Answer, Failure> {
+/// Lists the members. tikv/pd's response does not say who votes, and its version is that of the protocol, the
+/// same for all. The table also has the role and the program version of each member.
+async fn members(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let ask = ApiRequest::get("/pd/api/v1/members")
         .with_error_prefix("Failed to get pd members: ")
         .columns(&MEMBERS);
-    let mut answer = ask.send(&session).await?;
+    let mut response = ask.send(&session).await?;
     if session.form == Form::Table {
         // A server without this route still shows its members.
         let roles = ApiRequest::get("/pd/api/v2/members").send(&session).await;
-        if let (Ok(roles), Some(data)) = (roles, &mut answer.data) {
-            data.json = with_roles(&answer.text, &roles.text);
+        if let (Ok(roles), Some(data)) = (roles, &mut response.data) {
+            data.json = with_roles(&response.text, &roles.text);
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
-/// Adds the role (leader, follower or learner) and the program version to each member. The version of a member that
-/// never answered is unknown.
+/// Adds the role (leader, follower or learner) and the program version to each member. The version of a
+/// member that never responded is unknown.
 fn with_roles(members: &str, rows: &str) -> Option<String> {
     let mut members: Value = serde_json::from_str(members).ok()?;
     let rows = serde_json::from_str::<MemberList>(rows).ok()?.rows;
@@ -120,9 +120,9 @@ fn delete_by_id(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(delete("id", id, id))
 }
 
-/// Removes the member by the ID that currently belongs to the name, and prints that ID. If the command is repeated
-/// later, the name may already belong to a replacement.
-async fn delete_by_name(session: Session, args: Args) -> Result<Answer, Failure> {
+/// Removes the member by the ID that currently belongs to the name, and prints that ID. If the command is
+/// repeated later, the name may already belong to a replacement.
+async fn delete_by_name(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [name] = args.exactly()?;
     let members =
         ApiRequest::get("/pd/api/v1/members").with_error_prefix(format!("Failed to delete member {name}: "));

@@ -1,5 +1,5 @@
-//! All commands, with one file per noun. The module `unsupported` lists the commands of tikv/pd's `pd-ctl` that are
-//! missing.
+//! All commands, with one file per noun. The module `unsupported` lists the commands of tikv/pd's `pd-ctl`
+//! that are missing.
 
 mod abandon;
 mod adopt;
@@ -46,8 +46,8 @@ mod why;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::{completion, help, manual, top, units};
 
@@ -111,9 +111,9 @@ fn exit() -> Command {
 }
 
 /// The shell handles `exit` itself, before this function is called. Elsewhere there is nothing to exit from.
-fn leave(args: &Args) -> Result<Answer, Failure> {
+fn leave(args: &Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
-    Ok(Answer::words(""))
+    Ok(CommandOutput::words(""))
 }
 
 fn help_of() -> Command {
@@ -124,10 +124,10 @@ fn help_of() -> Command {
     ))
 }
 
-fn show_help(args: &Args) -> Result<Answer, Failure> {
+fn show_help(args: &Args) -> Result<CommandOutput, Failure> {
     if args.is_set("man") {
         args.exactly::<0>()?;
-        return Ok(Answer::words(manual::page(&ROOT)));
+        return Ok(CommandOutput::words(manual::page(&ROOT)));
     }
     let (mut command, mut path) = (&*ROOT, Vec::new());
     for word in &args.words {
@@ -138,7 +138,7 @@ fn show_help(args: &Args) -> Result<Answer, Failure> {
         path.push(child.name);
         command = child;
     }
-    Ok(Answer::words(help::of(&ROOT, &path)))
+    Ok(CommandOutput::words(help::of(&ROOT, &path)))
 }
 
 /// Parses the value of a flag that is a duration.

@@ -1,4 +1,5 @@
-//! `mute` and `unmute`: keep a known problem out of the health status for some time. It is still reported and counted.
+//! `mute` and `unmute`: keep a known problem out of the health status for some time. It is still reported and
+//! counted.
 
 use api::Subject;
 use serde_json::json;
@@ -9,8 +10,8 @@ use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 
 const PATH: &str = "/pd/api/v2/health/mute";
-/// Possible subjects of a mute. Only one can be given. `status -o json` uses the same names for the subjects of a
-/// check.
+/// Possible subjects of a mute. Only one can be given. `status -o json` uses the same names for the subjects
+/// of a check.
 const SUBJECTS: [Flag; 5] = [
     Flag::text("store", None, "only problems of this store"),
     Flag::text("region", None, "only problems of this region"),

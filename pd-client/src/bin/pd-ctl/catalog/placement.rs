@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::config::FROM_PD;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
@@ -20,7 +20,8 @@ const OUT: Flag = Flag::text("out", Some("rules.json"), "the filename contains r
 
 const REGEXP: Flag = Flag::switch("regexp", None, "match group id by regular expression");
 
-/// The server compiles all rules before it responds to a change, which takes long if there are rules for many tables.
+/// The server compiles all rules before it responds to a change, which takes long if there are rules for many
+/// tables.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub fn command() -> Command {
@@ -163,16 +164,16 @@ fn show(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(format!("/pd/api/v1/config/{path}")))
 }
 
-async fn load(session: Session, args: Args) -> Result<Answer, Failure> {
-    let mut answer = show(&args)?.send(&session).await?;
+async fn load(session: Session, args: Args) -> Result<CommandOutput, Failure> {
+    let mut response = show(&args)?.send(&session).await?;
     if given(&args, "id").is_some() && given(&args, "out").is_some() {
         // `save` reads a list.
-        answer.text = format!("[\n{}\n]", answer.text.trim_end());
+        response.text = format!("[\n{}\n]", response.text.trim_end());
     }
-    write_out(answer, &args, "rules")
+    write_out(response, &args, "rules")
 }
 
-async fn load_bundles(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn load_bundles(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     write_out(ApiRequest::get("/pd/api/v1/config/placement-rule").send(&session).await?, &args, "rules")
 }
@@ -185,7 +186,7 @@ fn groups(args: &Args) -> Result<ApiRequest, Failure> {
     }))
 }
 
-async fn get_bundle(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn get_bundle(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [id] = args.exactly()?;
     let get = ApiRequest::get(format!("/pd/api/v1/config/placement-rule/{}", escaped(id)));
     write_out(get.send(&session).await?, &args, "rule group")
@@ -253,10 +254,10 @@ fn given<'a>(args: &'a Args, flag: &str) -> Option<&'a str> {
 }
 
 /// Writes a response to the file that `--out` names, or returns it for printing if there is no such file.
-fn write_out(answer: Answer, args: &Args, what: &str) -> Result<Answer, Failure> {
-    let Some(file) = given(args, "out") else { return Ok(answer) };
-    std::fs::write(file, answer.text.trim_end()).map_err(|error| {
+fn write_out(response: CommandOutput, args: &Args, what: &str) -> Result<CommandOutput, Failure> {
+    let Some(file) = given(args, "out") else { return Ok(response) };
+    std::fs::write(file, response.text.trim_end()).map_err(|error| {
         Failure::local(format!("{file}: {error}\n")).advise("choose another file with --out FILE")
     })?;
-    Ok(Answer::words(format!("{what} saved to file {file}\n")))
+    Ok(CommandOutput::words(format!("{what} saved to file {file}\n")))
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use api::{Forecast, ForecastStore};
 
 use super::placement::rule_file;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
@@ -66,13 +66,13 @@ pub fn command() -> Command {
     )
 }
 
-async fn with_stores(session: Session, args: Args, change: &'static str) -> Result<Answer, Failure> {
+async fn with_stores(session: Session, args: Args, change: &'static str) -> Result<CommandOutput, Failure> {
     let stores = super::selector(&args)?;
     let named: Vec<u64> = stores.split(',').filter_map(|store| store.trim().parse().ok()).collect();
     ask(&session, &args, format!("{change}={}", escaped(&stores)), &named).await
 }
 
-async fn join(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn join(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.at_most(1)?;
     let count = escaped(args.word(0).unwrap_or("1"));
     let labels = args.flag("labels").map(|labels| format!("&labels={}", escaped(labels)));
@@ -88,21 +88,21 @@ async fn join(session: Session, args: Args) -> Result<Answer, Failure> {
         }
         _ => "",
     };
-    Ok(Answer::with_json(text(&forecast, &[]) + why, json))
+    Ok(CommandOutput::with_json(text(&forecast, &[]) + why, json))
 }
 
-async fn limit(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn limit(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [rate] = args.exactly()?;
     ask(&session, &args, format!("limit={}", escaped(rate)), &[]).await
 }
 
-async fn set(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn set(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [name, value] = args.exactly()?;
     ask(&session, &args, format!("set={}", escaped(&format!("{name}={value}"))), &[]).await
 }
 
 /// The file has the form of `config placement-rules save`.
-async fn rule(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn rule(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [file] = args.exactly()?;
     let steps = rule_file::batch(file)?;
     let request = ApiRequest::post("/pd/api/v1/config/rules/batch?dry-run=1", steps);
@@ -110,7 +110,7 @@ async fn rule(session: Session, args: Args) -> Result<Answer, Failure> {
 }
 
 /// `named` are the stores that the user has named.
-async fn ask(session: &Session, args: &Args, query: String, named: &[u64]) -> Result<Answer, Failure> {
+async fn ask(session: &Session, args: &Args, query: String, named: &[u64]) -> Result<CommandOutput, Failure> {
     show(session, request(args, &query), named).await
 }
 
@@ -120,12 +120,12 @@ fn request(args: &Args, query: &str) -> ApiRequest {
 }
 
 async fn read(session: &Session, request: ApiRequest) -> Result<(String, Forecast), Failure> {
-    why::read_answer(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
+    why::read_response(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
 }
 
-async fn show(session: &Session, request: ApiRequest, named: &[u64]) -> Result<Answer, Failure> {
+async fn show(session: &Session, request: ApiRequest, named: &[u64]) -> Result<CommandOutput, Failure> {
     let (json, forecast) = read(session, request).await?;
-    Ok(Answer::with_json(text(&forecast, named), json))
+    Ok(CommandOutput::with_json(text(&forecast, named), json))
 }
 
 /// The table has the stores that change, and those that the user has named.

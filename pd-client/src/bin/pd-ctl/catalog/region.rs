@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::region_key::{FORMAT, key};
 use super::{keyspace_range, number_or, tiflash_key};
-use crate::answer::{Answer, Form};
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::{CommandOutput, Form};
 use crate::failure::Failure;
 use crate::jq;
 use crate::request::{ApiRequest, escaped};
@@ -223,9 +223,9 @@ fn by(args: &Args, order: &str, at: usize) -> Result<ApiRequest, Failure> {
     Ok(list(args, path, "Failed to get regions: ").filtered(args.flag("jq")))
 }
 
-/// Requests and prints one page after another. So neither PD nor `pd-ctl` holds all Regions at once, unless `-o` is
-/// given.
-async fn scan(session: Session, args: Args) -> Result<Answer, Failure> {
+/// Requests and prints one page after another. So neither PD nor `pd-ctl` holds all Regions at once, unless
+/// `-o` is given.
+async fn scan(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let mut start = String::new();
     let filter = args.flag("jq").filter(|filter| !filter.is_empty());
@@ -257,10 +257,10 @@ async fn scan(session: Session, args: Args) -> Result<Answer, Failure> {
         }
     }
     if !is_listed {
-        return Ok(Answer::words(shown));
+        return Ok(CommandOutput::words(shown));
     }
     let list = json!({ "count": listed.len(), "regions": listed });
-    Ok(Answer::json(list.to_string(), Some(&REGIONS)))
+    Ok(CommandOutput::json(list.to_string(), Some(&REGIONS)))
 }
 
 fn list(args: &Args, path: String, failed: &str) -> ApiRequest {

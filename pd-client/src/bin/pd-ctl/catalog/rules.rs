@@ -2,8 +2,8 @@
 
 use api::{RuleList, RuleRow};
 
-use crate::answer::Answer;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::escaped;
 use crate::session::Session;
@@ -19,7 +19,7 @@ pub fn command() -> Command {
     )
 }
 
-async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.at_most(1)?;
     let path = format!("/pd/api/v2/rules?name={}", escaped(args.word(0).unwrap_or_default()));
     let (json, list): (_, RuleList) = why::read(&session, path).await?;
@@ -42,5 +42,5 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
             .find_map(|rule| rule.region)
             .map(|region| format!("next: pd-ctl why region {region}\n")),
     );
-    Ok(Answer::listing(session.form, text, json))
+    Ok(CommandOutput::listing(session.form, text, json))
 }

@@ -4,8 +4,8 @@ use api::{ForecastCause, ShadowReport};
 use input::number_text::count;
 
 use super::plan;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure};
 use crate::request::ApiRequest;
 use crate::session::Session;
@@ -21,12 +21,12 @@ pub fn command() -> Command {
     Command::group("shadow", "ask a server that was started with pd-server --shadow", vec![report])
 }
 
-async fn report(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn report(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let request = ApiRequest { timeout: Some(plan::TIMEOUT), ..ApiRequest::get("/pd/api/v2/shadow") };
-    let (json, report) = why::read_answer::<ShadowReport>(&session, &request).await?;
+    let (json, report) = why::read_response::<ShadowReport>(&session, &request).await?;
     let code = if obstacles(&report).is_empty() { 0 } else { FAILED };
-    Ok(Answer { code, ..Answer::with_json(text(&report), json) })
+    Ok(CommandOutput { code, ..CommandOutput::with_json(text(&report), json) })
 }
 
 /// A switch reads tikv/pd in the same way as the shadow, so it would fail for the same reason.

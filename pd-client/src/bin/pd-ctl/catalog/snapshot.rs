@@ -1,4 +1,5 @@
-//! `snapshot`: saves the state of PD in a file, and starts a new group from it. Also dumps a cluster for the simulator.
+//! `snapshot`: saves the state of PD in a file, and starts a new group from it. Also dumps a cluster for the
+//! simulator.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write};
@@ -16,16 +17,17 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
 use super::draft::{Draft, failed, refuse_existing};
-use crate::answer::Answer;
 use crate::client::{Http, nobody};
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::ApiRequest;
 use crate::session::Session;
 
 /// Longest wait for a connection, and for each part of the snapshot.
 const SILENCE: Duration = Duration::from_secs(30);
-/// The files of a dump, each with its route. The stores come after the Regions, so that no store of a Region is missing.
+/// The files of a dump, each with its route. The stores come after the Regions, so that no store of a Region
+/// is missing.
 pub(super) const DUMPED: [(&str, &str); 3] = [
     ("planner.json", "/pd/api/v2/planner"),
     ("regions.json", "/pd/api/v1/regions"),
@@ -65,7 +67,7 @@ pub fn command() -> Command {
     )
 }
 
-async fn save(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn save(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [path] = args.exactly()?;
     let path = PathBuf::from(path);
     refuse_existing(&path)?;
@@ -88,7 +90,7 @@ async fn save(session: Session, args: Args) -> Result<Answer, Failure> {
                     true => "",
                     false => "\nnote: no leader was asked, so the most recent changes may be missing",
                 };
-                return Ok(Answer::words(format!("{}: {text}{note}\n", path.display())));
+                return Ok(CommandOutput::words(format!("{}: {text}{note}\n", path.display())));
             }
             Err(Interrupted::Here(error)) => return Err(failed(&path, &error)),
             Err(Interrupted::There(why)) => unreached.push(format!("{}: {why}", source.endpoint)),
@@ -97,28 +99,29 @@ async fn save(session: Session, args: Args) -> Result<Answer, Failure> {
     Err(nobody(&unreached))
 }
 
-async fn dump(session: Session, args: Args) -> Result<Answer, Failure> {
-    let [folder] = args.exactly()?;
-    let folder = PathBuf::from(folder);
-    refuse_existing(&folder)?;
+async fn dump(session: Session, args: Args) -> Result<CommandOutput, Failure> {
+    let [directory] = args.exactly()?;
+    let directory = PathBuf::from(directory);
+    refuse_existing(&directory)?;
     // The directory is created only when all responses have arrived.
     let mut files = Vec::new();
     for (name, route) in DUMPED {
-        files.push((folder.join(name), ApiRequest::get(route).send(&session).await?.text));
+        files.push((directory.join(name), ApiRequest::get(route).send(&session).await?.text));
     }
     // Only a new directory is used, so no file is replaced.
-    let created = folder.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::create_dir(&folder));
-    created.map_err(|error| failed(&folder, &error))?;
+    let created =
+        directory.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::create_dir(&directory));
+    created.map_err(|error| failed(&directory, &error))?;
     let written = files.into_iter().try_for_each(|(path, text)| {
         let mut draft = Draft::new(&path)?;
         let written = draft.file.write_all(text.as_bytes()).and_then(|()| draft.keep(&path));
         written.map_err(|error| failed(&path, &error))
     });
     // Half a dump would block the next attempt.
-    written.inspect_err(|_| drop(fs::remove_dir_all(&folder)))?;
-    let folder = folder.display();
-    Ok(Answer::words(format!(
-        "{folder}: dumped\nnext: make simulate CASE=live ARGS=\"--cluster {folder}\"\n"
+    written.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
+    let directory = directory.display();
+    Ok(CommandOutput::words(format!(
+        "{directory}: dumped\nnext: make simulate CASE=live ARGS=\"--cluster {directory}\"\n"
     )))
 }
 
@@ -176,44 +179,44 @@ fn late(_: Elapsed) -> String {
     format!("no response for {} s", SILENCE.as_secs())
 }
 
-fn check(args: &Args) -> Result<Answer, Failure> {
+fn check(args: &Args) -> Result<CommandOutput, Failure> {
     let [path] = args.exactly()?;
     let text = describe(Path::new(path)).map_err(|error| failed(Path::new(path), &error))?;
-    Ok(Answer::words(format!("{path}: {text}\n")))
+    Ok(CommandOutput::words(format!("{path}: {text}\n")))
 }
 
-fn restore(args: &Args) -> Result<Answer, Failure> {
+fn restore(args: &Args) -> Result<CommandOutput, Failure> {
     let [path] = args.exactly()?;
     let path = Path::new(path);
-    let folder = args.flag("data-dir").filter(|folder| !folder.is_empty()).map(PathBuf::from);
-    let folder = folder.ok_or_else(|| Failure::typed("--data-dir is missing\n"))?;
+    let directory = args.flag("data-dir").filter(|directory| !directory.is_empty()).map(PathBuf::from);
+    let directory = directory.ok_or_else(|| Failure::typed("--data-dir is missing\n"))?;
     let text = describe(path).map_err(|error| failed(path, &error))?;
-    fs::create_dir_all(&folder).map_err(|error| failed(&folder, &error))?;
-    let target = folder.join(RESTORED_FILE);
+    fs::create_dir_all(&directory).map_err(|error| failed(&directory, &error))?;
+    let target = directory.join(RESTORED_FILE);
     // A copy that was interrupted.
     match fs::remove_file(Draft::path(&target)?) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(&folder, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(&directory, &error)),
         Ok(()) | Err(_) => {}
     }
-    if let Some(found) = content(&folder).map_err(|error| failed(&folder, &error))? {
-        let words = format!("{} is not empty: it contains {found}\n", folder.display());
+    if let Some(found) = content(&directory).map_err(|error| failed(&directory, &error))? {
+        let words = format!("{} is not empty: it contains {found}\n", directory.display());
         return Err(Failure::typed(words)
             .advise("choose a new directory, because an existing member cannot be rolled back"));
     }
     let mut draft = Draft::new(&target)?;
     let copied = File::open(path).and_then(|mut saved| io::copy(&mut saved, &mut draft.file));
     let copied = copied.and_then(|_| draft.file.sync_all());
-    copied.and_then(|()| draft.keep(&target)).map_err(|error| failed(&folder, &error))?;
-    Ok(Answer::words(format!(
+    copied.and_then(|()| draft.keep(&target)).map_err(|error| failed(&directory, &error))?;
+    Ok(CommandOutput::words(format!(
         "{}: {text}\nnext: start one pd-server with --data-dir {} and without --join, and let the others join it\n",
-        folder.display(),
-        folder.display()
+        directory.display(),
+        directory.display()
     )))
 }
 
 /// The name of a file in the directory. `lost+found` exists in the root directory of some file systems.
-fn content(folder: &Path) -> io::Result<Option<String>> {
-    for found in fs::read_dir(folder)? {
+fn content(directory: &Path) -> io::Result<Option<String>> {
+    for found in fs::read_dir(directory)? {
         let name = found?.file_name();
         if name != "lost+found" {
             return Ok(Some(name.display().to_string()));
@@ -233,27 +236,27 @@ mod tests {
 
     use super::*;
 
-    fn args(file: &Path, folder: &Path) -> Args {
-        let flags = [("data-dir".to_owned(), folder.display().to_string())].into();
+    fn args(file: &Path, directory: &Path) -> Args {
+        let flags = [("data-dir".to_owned(), directory.display().to_string())].into();
         Args { words: vec![file.display().to_string()], flags }
     }
 
     #[test]
-    fn only_a_whole_snapshot_gets_into_an_empty_folder() {
+    fn only_a_whole_snapshot_gets_into_an_empty_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, folder) = (dir.path().join("saved"), dir.path().join("a/pd"));
+        let (file, directory) = (dir.path().join("saved"), dir.path().join("a/pd"));
         let bytes = SnapshotEncoder::new(SnapshotHead { cluster_id: 7, revision: 9 }).finish();
         fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
-        let refused = restore(&args(&file, &folder)).unwrap_err();
-        assert!(refused.words.contains("it was cut") && !folder.exists(), "{refused:?}");
+        let refused = restore(&args(&file, &directory)).unwrap_err();
+        assert!(refused.words.contains("it was cut") && !directory.exists(), "{refused:?}");
         fs::write(&file, &bytes).unwrap();
         // Neither `lost+found` nor an interrupted copy prevents the restore.
-        fs::create_dir_all(folder.join("lost+found")).unwrap();
-        fs::write(folder.join("restore.snapshot.part"), "half").unwrap();
-        let done = restore(&args(&file, &folder)).unwrap().text;
+        fs::create_dir_all(directory.join("lost+found")).unwrap();
+        fs::write(directory.join("restore.snapshot.part"), "half").unwrap();
+        let done = restore(&args(&file, &directory)).unwrap().text;
         assert!(done.contains("cluster 7, revision 9, 0 records"), "{done}");
-        assert_eq!(fs::read(folder.join(RESTORED_FILE)).unwrap(), bytes);
-        let refused = restore(&args(&file, &folder)).unwrap_err();
+        assert_eq!(fs::read(directory.join(RESTORED_FILE)).unwrap(), bytes);
+        let refused = restore(&args(&file, &directory)).unwrap_err();
         assert!(refused.words.contains("is not empty"), "{refused:?}");
     }
 }

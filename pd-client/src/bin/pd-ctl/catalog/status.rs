@@ -2,8 +2,8 @@
 
 use api::{Check, Code, Health, Mute};
 
-use crate::answer::{Answer, Form};
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::{CommandOutput, Form};
 use crate::failure::Failure;
 use crate::health;
 use crate::session::Session;
@@ -23,15 +23,15 @@ pub fn command() -> Command {
         .flag(Flag::switch("all", None, "show every problem in full, even if they do not fit on one screen"))
 }
 
-async fn status(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn status(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let health::Reported { health, json, .. } = health::ask(&session).await?;
     let text = if args.is_set("all") { whole } else { text };
-    let answer = match session.form {
-        Form::Table => Answer::words(tabled(&health, units::now_ms())),
-        Form::Usual | Form::Json => Answer::with_json(text(&health, units::now_ms()), json),
+    let response = match session.form {
+        Form::Table => CommandOutput::words(tabled(&health, units::now_ms())),
+        Form::Usual | Form::Json => CommandOutput::with_json(text(&health, units::now_ms()), json),
     };
-    Ok(Answer { code: health.exit_code(), ..answer })
+    Ok(CommandOutput { code: health.exit_code(), ..response })
 }
 
 fn whole(health: &Health, now_ms: u64) -> String {
@@ -39,7 +39,8 @@ fn whole(health: &Health, now_ms: u64) -> String {
     head(health, now_ms) + &entries + &notes(health, |_| true).concat()
 }
 
-/// The worst problem has its details. The others get a headline, and details in their order as far as there is room.
+/// The worst problem has its details. The others get a headline, and details in their order as far as there
+/// is room.
 fn text(health: &Health, now_ms: u64) -> String {
     let (head, entries) = (head(health, now_ms), health.entries());
     let all_notes = notes(health, |work| !repeats_a_check(work, health));

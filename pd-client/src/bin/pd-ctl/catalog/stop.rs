@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::plan::TIMEOUT;
 use super::{author, current_user, duration, selector};
-use crate::answer::Answer;
 use crate::client::LOOK_FIRST;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure};
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
@@ -28,7 +28,8 @@ const NO_HOLD: &str = "no hold: ";
 const POLL: Duration = Duration::from_millis(250);
 /// `hold` stops waiting once no leader has moved for this time.
 const STANDSTILL: Duration = Duration::from_secs(15);
-/// Followers count as lagging for a moment after their leader has moved, so a new hold waits this long for a yes.
+/// Followers count as lagging for a moment after their leader has moved, so a new hold waits this long for a
+/// yes.
 const SETTLING: Duration = Duration::from_secs(10);
 /// If `hold` takes longer, it says what an interruption leaves behind.
 const NOTE_AFTER: Duration = Duration::from_secs(1);
@@ -74,10 +75,10 @@ fn ids(stores: &[u64]) -> String {
 
 async fn stop_check(session: &Session, selector: &str, query: &str) -> Result<(String, StopCheck), Failure> {
     let request = ApiRequest::get(format!("/pd/api/v2/ok-to-stop?stores={}{query}", escaped(selector)));
-    why::read_answer(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
+    why::read_response(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
 }
 
-async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let max = args.flag("max").map(|max| format!("&max={}", escaped(max))).unwrap_or_default();
     let (json, check) = stop_check(&session, &selector(&args)?, &max).await?;
     let verdict = |check: &StopCheck| -> Vec<String> {
@@ -88,7 +89,8 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
         Some(batch) => {
             let all = units::count(check.stores.len() as u64, "store");
             let mut lines = vec![format!("{} of the {all} may stop together: {}", batch.len(), ids(batch))];
-            // The first response gives reasons only for the whole selection, but the batch may need a warning about its hosts.
+            // The first response gives reasons only for the whole selection, but the batch may need a warning
+            // about its hosts.
             let (_, own) = stop_check(&session, &ids(batch), "").await?;
             if own.ok && !own.reasons.is_empty() {
                 lines.extend(verdict(&own));
@@ -98,8 +100,9 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
         None => (check.ok, verdict(&check)),
     };
     lines.extend(check.next.iter().map(|next| format!("next: {next}")));
-    let answer = Answer::with_json(lines.iter().map(|line| units::plain(line) + "\n").collect(), json);
-    Ok(Answer { code: if is_safe { 0 } else { FAILED }, ..answer })
+    let response =
+        CommandOutput::with_json(lines.iter().map(|line| units::plain(line) + "\n").collect(), json);
+    Ok(CommandOutput { code: if is_safe { 0 } else { FAILED }, ..response })
 }
 
 /// `holder` is the name and value of a parameter.
@@ -110,7 +113,7 @@ async fn end_hold(session: &Session, selector: &str, holder: (&str, &str)) -> Re
         holder.0,
         escaped(holder.1)
     ));
-    match why::read_answer(session, &request.show(Show::Body)).await {
+    match why::read_response(session, &request.show(Show::Body)).await {
         Err(failure) if old_leader::lacks(holder.0, &failure) => {
             old_leader::end_hold(session, selector, holder.1).await
         }
@@ -118,11 +121,11 @@ async fn end_hold(session: &Session, selector: &str, holder: (&str, &str)) -> Re
     }
 }
 
-async fn release(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn release(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let holder = if args.flag("by").is_some() { "by" } else { "user" };
     let left = end_hold(&session, &selector(&args)?, (holder, &author(&args))).await?;
     let lines = left.holds.iter().map(|hold| format!("still {}\n", units::plain(&hold_line(hold))));
-    Ok(Answer::words("Success!\n".to_owned() + &lines.collect::<String>()))
+    Ok(CommandOutput::words("Success!\n".to_owned() + &lines.collect::<String>()))
 }
 
 /// The selector as PD records it, and the command that ends its hold.
@@ -138,8 +141,9 @@ fn selector_and_unhold(args: &Args) -> Result<(String, String), Failure> {
     Ok((typed, unhold))
 }
 
-/// The note comes in advance, because a signal handler would stay installed for the later commands of this process.
-async fn reserve_with_note(session: Session, args: Args) -> Result<Answer, Failure> {
+/// The note comes in advance, because a signal handler would stay installed for the later commands of this
+/// process.
+async fn reserve_with_note(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let (_, unhold) = selector_and_unhold(&args)?;
     let mut reserved = pin!(reserve(session, args, SETTLING));
     if let Ok(result) = timeout(NOTE_AFTER, &mut reserved).await {
@@ -155,7 +159,7 @@ async fn reserve_with_note(session: Session, args: Args) -> Result<Answer, Failu
 async fn request_hold(session: &Session, args: &Args, for_s: u64) -> Result<(String, HoldList), Failure> {
     let post = async |body| {
         let request = ApiRequest::post(HOLDS, body).show(Show::Body).with_error_prefix("");
-        why::read_answer(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
+        why::read_response(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
     };
     let body = json!({ "stores": selector(args)?, "for_s": for_s, "by": author(args) });
     let mut with_user = body.clone();
@@ -168,7 +172,7 @@ async fn request_hold(session: &Session, args: &Args, for_s: u64) -> Result<(Str
     }
 }
 
-async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Answer, Failure> {
+async fn reserve(session: Session, args: Args, settling: Duration) -> Result<CommandOutput, Failure> {
     let (for_s, by) = (duration("for", args.flag("for").unwrap_or_default())?.as_secs(), author(&args));
     let (typed, unhold) = selector_and_unhold(&args)?;
     let (_, earlier): (_, HoldList) = why::read(&session, HOLDS.to_owned()).await?;
@@ -231,7 +235,10 @@ async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Ans
     let (next, code) = if check.ok { (unhold, 0) } else { (format!("ok-to-stop {typed}"), FAILED) };
     let reasons = check.reasons.iter().map(|reason| format!("  {reason}"));
     let lines = [hold_line(&hold), state].into_iter().chain(reasons).chain([format!("next: pd-ctl {next}")]);
-    Ok(Answer { code, ..Answer::with_json(lines.map(|line| units::plain(&line) + "\n").collect(), json) })
+    Ok(CommandOutput {
+        code,
+        ..CommandOutput::with_json(lines.map(|line| units::plain(&line) + "\n").collect(), json)
+    })
 }
 
 /// Repeats the check for up to `patience`, until it says yes.

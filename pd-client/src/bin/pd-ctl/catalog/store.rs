@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 
 use super::region::JQ;
 use super::{number_or, store_limit};
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
@@ -131,18 +131,18 @@ fn state(name: &str) -> Result<&'static str, Failure> {
     })
 }
 
-async fn delete(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn delete(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [id] = args.exactly()?;
     remove_store(&session, &number_or(id, NO_NUMBER)?.to_string(), &args).await
 }
 
-async fn delete_address(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn delete_address(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [address] = args.exactly()?;
     let store = at_address(&session, address).await?;
     remove_store(&session, &store["id"].to_string(), &args).await
 }
 
-async fn remove_store(session: &Session, id: &str, args: &Args) -> Result<Answer, Failure> {
+async fn remove_store(session: &Session, id: &str, args: &Args) -> Result<CommandOutput, Failure> {
     let (path, failed) = (format!("/pd/api/v1/store/{id}"), format!("Failed to delete store {id}: "));
     if !args.is_set("lost") {
         return ApiRequest::delete(path).with_error_prefix(failed).send(session).await;
@@ -166,7 +166,7 @@ async fn remove_store(session: &Session, id: &str, args: &Args) -> Result<Answer
         .await
 }
 
-async fn cancel(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn cancel(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [id] = args.exactly()?;
     let id = number_or(id, NO_NUMBER)?;
     let failed = format!("Failed to cancel delete store {id}: ");
@@ -176,14 +176,14 @@ async fn cancel(session: Session, args: Args) -> Result<Answer, Failure> {
     bring_back(&session, &store["store"]).await
 }
 
-async fn cancel_address(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn cancel_address(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [address] = args.exactly()?;
     let store = at_address(&session, address).await?;
     bring_back(&session, &store).await
 }
 
 /// Only a store that is being removed can be restored. For others, the error has the same text as in tikv/pd.
-async fn bring_back(session: &Session, store: &Value) -> Result<Answer, Failure> {
+async fn bring_back(session: &Session, store: &Value) -> Result<CommandOutput, Failure> {
     let id = store["id"].as_u64().unwrap_or_default();
     if store["state_name"] != "Offline" {
         return Err(Failure::typed(format!("store {id} is not offline\n"))
@@ -207,8 +207,8 @@ async fn at_address(session: &Session, address: &str) -> Result<Value, Failure> 
     found.cloned().ok_or_else(|| Failure::typed(format!("address not found: {address}\n")))
 }
 
-fn parsed(answer: &Answer) -> Result<Value, Failure> {
-    serde_json::from_str(&answer.text)
+fn parsed(response: &CommandOutput) -> Result<Value, Failure> {
+    serde_json::from_str(&response.text)
         .map_err(|error| Failure::local(format!("the store list has an unexpected format: {error}\n")))
 }
 

@@ -56,8 +56,8 @@ fn one(id: &str, words: &[String]) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::post(format!("/pd/api/v1/store/{id}/limit"), body))
 }
 
-/// Parses `[<key> <value>]... <limit> [<type>]`. If the number of words is odd, the last one is the limit, otherwise
-/// the type.
+/// Parses `[<key> <value>]... <limit> [<type>]`. If the number of words is odd, the last one is the limit,
+/// otherwise the type.
 fn all(words: &[String]) -> Result<ApiRequest, Failure> {
     let (labels, limit, kind) = match words {
         [labels @ .., limit] if labels.len() % 2 == 0 => (labels, limit, None),

@@ -1,12 +1,13 @@
-//! Regions that end at a key which TiFlash cannot read: the key of a row with one more byte behind the row's ID. Such
-//! Regions come from a defect of TiFlash. They are merged into the next Region, so that the key is no boundary any more.
+//! Regions that end at a key which TiFlash cannot read: the key of a row with one more byte behind the row's
+//! ID. Such Regions come from a defect of TiFlash. They are merged into the next Region, so that the key is
+//! no boundary any more.
 
 use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::ApiRequest;
 use crate::session::Session;
@@ -27,7 +28,7 @@ pub fn command() -> Command {
     .flag(Flag::switch("auto-fix", None, "merge each of them into the next region"))
 }
 
-async fn find(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn find(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let limit = super::number_or(args.flag("limit").unwrap_or(PAGE), "limit should be a number")?.max(1);
     let began = Instant::now();
@@ -65,16 +66,17 @@ async fn find(session: Session, args: Args) -> Result<Answer, Failure> {
         "count": results.len(),
         "results": results,
     });
-    Ok(Answer::json(format!("{found:#}"), None))
+    Ok(CommandOutput::json(format!("{found:#}"), None))
 }
 
 async fn json_of(session: &Session, args: &Args, path: String) -> Result<Value, Failure> {
-    let answer = super::region::get(args, path, "Error during region scan: ").send(session).await?;
-    serde_json::from_str(&answer.text)
+    let response = super::region::get(args, path, "Error during region scan: ").send(session).await?;
+    serde_json::from_str(&response.text)
         .map_err(|error| Failure::local(format!("Error during region scan: {error}\n")))
 }
 
-/// Requests the merge of a Region into the next one, which begins at `end`. Returns the status and its description.
+/// Requests the merge of a Region into the next one, which begins at `end`. Returns the status and its
+/// description.
 async fn merge(session: &Session, args: &Args, region: &Value, end: &str) -> (&'static str, String) {
     let request = async {
         let next = json_of(session, args, format!("/pd/api/v1/region/key/{end}?format=hex")).await?;
@@ -99,7 +101,8 @@ fn table_of_invalid_key(key: &str) -> Option<i64> {
     is_invalid.then(|| (u64::from_be_bytes(*table) ^ (1 << 63)).cast_signed())
 }
 
-/// Undoes the memcomparable encoding: groups of 8 bytes, each followed by a marker for the number of padding bytes.
+/// Undoes the memcomparable encoding: groups of 8 bytes, each followed by a marker for the number of padding
+/// bytes.
 fn decoded(encoded: &[u8]) -> Option<Vec<u8>> {
     let mut key = Vec::with_capacity(encoded.len());
     for group in encoded.chunks(9) {

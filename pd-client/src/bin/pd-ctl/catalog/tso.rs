@@ -3,8 +3,8 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::number_or;
-use crate::answer::Answer;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 
 const LOGICAL_BITS: u32 = 18;
@@ -13,11 +13,11 @@ pub fn command() -> Command {
     Command::new("tso", "<timestamp>", "parse TSO to the system and logic time", Work::Local(parse))
 }
 
-fn parse(args: &Args) -> Result<Answer, Failure> {
+fn parse(args: &Args) -> Result<CommandOutput, Failure> {
     let [timestamp] = args.exactly()?;
     let timestamp = number_or(timestamp, "Failed to parse TSO: it should be a number")?;
     let (physical_ms, logical) = (timestamp >> LOGICAL_BITS, timestamp & ((1 << LOGICAL_BITS) - 1));
-    Ok(Answer::words(format!("system:  {}\nlogic:   {logical}\n", utc(physical_ms))))
+    Ok(CommandOutput::words(format!("system:  {}\nlogic:   {logical}\n", utc(physical_ms))))
 }
 
 /// Formats milliseconds since 1970 as a date in UTC, without trailing zeros in the fraction.

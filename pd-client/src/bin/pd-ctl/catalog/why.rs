@@ -1,8 +1,8 @@
 //! `why`: shows the planner's reasons for a Region or a store.
 
 use super::{number_or, store_path};
-use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::units;
@@ -34,17 +34,17 @@ pub fn command() -> Command {
     )
 }
 
-async fn of_region(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn of_region(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [id] = args.exactly()?;
     let id = number_or(id, "region_id should be a number")?;
     let not = args.flag("store").map(|store| number_or(store, "store_id should be a number")).transpose()?;
     Ok(shown(why::ask(&session, "region", id, not).await?))
 }
 
-async fn of_stores(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn of_stores(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     Ok(shown(why::read(&session, format!("/pd/api/v2/why/store/{}", store_path(&args)?)).await?))
 }
 
-fn shown((json, why): (String, api::Why)) -> Answer {
-    Answer::with_json(why::lines(&why, units::now_ms()).join("\n") + "\n", json)
+fn shown((json, why): (String, api::Why)) -> CommandOutput {
+    CommandOutput::with_json(why::lines(&why, units::now_ms()).join("\n") + "\n", json)
 }

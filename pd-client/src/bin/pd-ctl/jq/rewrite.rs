@@ -1,5 +1,6 @@
-//! Replaces the operators that jaq evaluates differently from jq with calls of the filters in `definitions.jq`. For
-//! example, `.a.b = 1` becomes `_assign(.a.b; 1)`, because jaq's own assignment fails below a missing key.
+//! Replaces the operators that jaq evaluates differently from jq with calls of the filters in
+//! `definitions.jq`. For example, `.a.b = 1` becomes `_assign(.a.b; 1)`, because jaq's own assignment fails
+//! below a missing key.
 
 use std::mem::take;
 

@@ -23,8 +23,8 @@ pub fn command(root: &Command, path: &[&'static str], word: &str) -> Failure {
     Failure { shows, ..Failure::typed(words) }.advise(advice)
 }
 
-/// A command such as `store` has both arguments and subcommands, so it reads a mistyped subcommand as an argument. If it
-/// then rejects its arguments, this suggests the subcommand.
+/// A command such as `store` has both arguments and subcommands, so it reads a mistyped subcommand as an
+/// argument. If it then rejects its arguments, this suggests the subcommand.
 pub fn suggest_subcommand(
     root: &Command,
     path: &[&'static str],
@@ -62,7 +62,8 @@ fn similar(group: &Command, word: &str) -> Option<String> {
     likely.iter().find(|name| name.starts_with(word)).or(likely.first()).copied().cloned()
 }
 
-/// Adds all commands beneath `command` whose last word is `word`, each with its path. `full` is the path of `command`.
+/// Adds all commands beneath `command` whose last word is `word`, each with its path. `full` is the path of
+/// `command`.
 fn find_named(command: &Command, full: &str, word: &str, found: &mut Vec<String>) {
     for child in command.children.iter().filter(|child| child.deprecated.is_none()) {
         let path = format!("{full} {}", child.name);

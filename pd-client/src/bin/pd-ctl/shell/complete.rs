@@ -11,9 +11,9 @@ use rustyline::{Context, Helper, Result};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::answer::Form;
 use crate::catalog::{ROOT, config};
 use crate::command::{Args, Command};
+use crate::command_output::Form;
 use crate::parser::GLOBAL_FLAGS;
 use crate::run::session;
 
@@ -34,7 +34,7 @@ impl<'a> Completion<'a> {
         Completion { runtime, outer, items: OnceCell::new() }
     }
 
-    /// Empty while the cluster does not answer.
+    /// Empty while the cluster does not respond.
     fn items(&self) -> &[String] {
         if let Some(items) = self.items.get() {
             return items;
@@ -59,7 +59,8 @@ impl Completer for Completion<'_> {
                 let begun = &line[start..];
                 found.extend(self.items().iter().filter(|item| item.starts_with(begun)).cloned());
             }
-            // There are no candidates for a value. If PD refuses a value, the error says which values the item accepts.
+            // There are no candidates for a value. If PD refuses a value, the error says which values the
+            // item accepts.
             Some(Setting::Value) => found.clear(),
             None => {}
         }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 /// Most lines that are kept. 2,000 lines are weeks of work and need very little disk space.
 pub const LINES_MAX: usize = 2_000;
 
-/// Returns the history file. It is created with mode 0600 in a directory with mode 0700. If others can read an existing
-/// file, its mode is changed to 0600.
+/// Returns the history file. It is created with mode 0600 in a directory with mode 0700. If others can read
+/// an existing file, its mode is changed to 0600.
 ///
 /// Fails if neither `XDG_STATE_HOME` nor `HOME` is set, or if the file cannot be created.
 pub fn file() -> io::Result<PathBuf> {
@@ -17,12 +17,12 @@ pub fn file() -> io::Result<PathBuf> {
     let state =
         std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute()).or_else(home);
     let state = state.ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is set"))?;
-    in_folder(&state.join("pd-ctl"))
+    in_directory(&state.join("pd-ctl"))
 }
 
-fn in_folder(folder: &Path) -> io::Result<PathBuf> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    let path = folder.join("history");
+fn in_directory(directory: &Path) -> io::Result<PathBuf> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let path = directory.join("history");
     let file = OpenOptions::new().create(true).append(true).mode(0o600).open(&path)?;
     let mut permissions = file.metadata()?.permissions();
     if permissions.mode() & 0o077 != 0 {
@@ -36,16 +36,16 @@ fn in_folder(folder: &Path) -> io::Result<PathBuf> {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use super::in_folder;
+    use super::in_directory;
 
     #[test]
     fn only_the_user_may_read_it_even_if_it_was_open() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = in_folder(&folder.path().join("a/pd-ctl")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = in_directory(&directory.path().join("a/pd-ctl")).unwrap();
         let mode = |path: &std::path::Path| path.metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(&path), 0o600);
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
-        assert_eq!(in_folder(&folder.path().join("a/pd-ctl")).unwrap(), path);
+        assert_eq!(in_directory(&directory.path().join("a/pd-ctl")).unwrap(), path);
         assert_eq!(mode(&path), 0o600);
     }
 }

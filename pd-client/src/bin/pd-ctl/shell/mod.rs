@@ -18,8 +18,8 @@ use complete::Completion;
 
 const PROMPT: &str = "\u{bb} ";
 
-/// Reads and runs lines until the end of the input or `exit`. The exit code is 0, unless the input is a script and a
-/// line of it has failed.
+/// Reads and runs lines until the end of the input or `exit`. The exit code is 0, unless the input is a
+/// script and a line of it has failed.
 pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
     // This asks for the password, which must not happen later, while a line is being completed.
     if let Err(failure) = credentials(outer) {

@@ -45,7 +45,8 @@ fn yes() -> bool {
 }
 
 impl ClusterData {
-    /// Applies an event. Rows that cannot be read are left out, because one bad row must not empty the screen.
+    /// Applies an event. Rows that cannot be read are left out, because one bad row must not empty the
+    /// screen.
     pub fn take(&mut self, event: &Event, now_ms: u64) {
         self.received_ms = now_ms;
         self.broken = None;
@@ -128,8 +129,8 @@ impl ClusterData {
 }
 
 /// The data of one frame for `-o json`: the response to each request.
-pub fn data(answers: &[(&str, String)]) -> String {
-    let parts = answers
+pub fn data(responses: &[(&str, String)]) -> String {
+    let parts = responses
         .iter()
         .map(|(topic, text)| ((*topic).to_owned(), serde_json::from_str(text).unwrap_or(Value::Null)));
     format!("{:#}", json!(parts.collect::<serde_json::Map<_, _>>()))

@@ -1,7 +1,7 @@
 //! Parses server-sent events from the pieces of a body.
 
-/// Most bytes of one event. 1,000 stores with all their fields need less than a tenth of this. A longer event ends the
-/// stream, and the next stream sends all data again.
+/// Most bytes of one event. 1,000 stores with all their fields need less than a tenth of this. A longer event
+/// ends the stream, and the next stream sends all data again.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +21,8 @@ pub struct Events {
 pub struct TooLong;
 
 impl Events {
-    /// Returns the events that this piece completes. Comments are ignored, because they only keep the connection alive.
+    /// Returns the events that this piece completes. Comments are ignored, because they only keep the
+    /// connection alive.
     pub fn take(&mut self, piece: &[u8]) -> Result<Vec<Event>, TooLong> {
         self.pending.extend_from_slice(piece);
         let mut events = Vec::new();

@@ -83,14 +83,14 @@ async fn listen(
 ) -> String {
     let opened = session.http.open(endpoint, &format!("/pd/api/v2/stream?topics={TOPICS}")).await;
     let mut body = match opened {
-        Ok(answer) if answer.status().is_success() => answer.into_body(),
-        Ok(answer) if answer.status().as_u16() == 503 => return poll(session, endpoint, news).await,
-        Ok(answer) => return format!("{endpoint}: {}", answer.status()),
+        Ok(response) if response.status().is_success() => response.into_body(),
+        Ok(response) if response.status().as_u16() == 503 => return poll(session, endpoint, news).await,
+        Ok(response) => return format!("{endpoint}: {}", response.status()),
         Err(failure) => return failure.words.trim().to_owned(),
     };
     let mut events = Events::default();
-    // The key space is requested in a separate task, so that a slow answer does not delay the stream. The task ends
-    // with the stream.
+    // The key space is requested in a separate task, so that a slow response does not delay the stream. The
+    // task ends with the stream.
     let mut beside = JoinSet::new();
     beside.spawn(maps(session.clone(), endpoint.to_owned(), news.clone()));
     loop {

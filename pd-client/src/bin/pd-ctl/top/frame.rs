@@ -92,8 +92,8 @@ fn age_of_rows(cluster_data: &ClusterData, now_ms: u64) -> String {
     }
 }
 
-/// The health status, its age and its source. The most important facts come first, because narrow screens cut off the
-/// end.
+/// The health status, its age and its source. The most important facts come first, because narrow screens cut
+/// off the end.
 fn first_line(cluster_data: &ClusterData, screen: &Screen, theme: Theme, now_ms: u64) -> Line<'static> {
     let health = &cluster_data.health;
     let age = now_ms.saturating_sub(cluster_data.received_ms);
@@ -316,8 +316,8 @@ fn draw_pane(frame: &mut Frame<'_>, lines: &[String], scroll: usize) {
     frame.render_widget(Paragraph::new(text).block(block), pane);
 }
 
-/// Number of lines of the pane that fit on a screen of this height. The health status and the footer stay visible, and
-/// the pane has two borders.
+/// Number of lines of the pane that fit on a screen of this height. The health status and the footer stay
+/// visible, and the pane has two borders.
 fn pane_room(height: u16) -> usize {
     usize::from(height.saturating_sub(4)).max(1)
 }

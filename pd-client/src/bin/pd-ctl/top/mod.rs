@@ -23,8 +23,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::answer::{Answer, Form};
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::{CommandOutput, Form};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::{health, units, why};
@@ -52,7 +52,7 @@ pub fn command() -> Command {
     .flag(Flag::switch("once", None, "print one frame of plain text, even on a terminal"))
 }
 
-async fn top(session: Session, args: Args) -> Result<Answer, Failure> {
+async fn top(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let on_terminal = std::io::stdout().is_terminal() && std::io::stdin().is_terminal();
     if args.is_set("once") || !on_terminal || session.form == Form::Json {
@@ -61,29 +61,30 @@ async fn top(session: Session, args: Args) -> Result<Answer, Failure> {
     watch(session).await
 }
 
-/// Prints one frame without colours, and ends with the exit code of the health status. Only the health status is
-/// required. The other data may be missing.
-async fn once(session: &Session) -> Result<Answer, Failure> {
+/// Prints one frame without colours, and ends with the exit code of the health status. Only the health status
+/// is required. The other data may be missing.
+async fn once(session: &Session) -> Result<CommandOutput, Failure> {
     let health::Reported { health, json, endpoint } = health::ask(session).await?;
     let now_ms = units::now_ms();
     let mut cluster_data = ClusterData::default();
-    let mut answers = vec![("health", json)];
+    let mut responses = vec![("health", json)];
     for (topic, path) in feed::questions().into_iter().filter(|(topic, _)| *topic != "health") {
         // All data of a frame comes from one member: the one that reported the health status.
         let asked = match &endpoint {
             Some(endpoint) => session.http.ask(endpoint, &Method::GET, &path, None, false).await,
             None => session.http.send(&Method::GET, &path, None, false).await,
         };
-        answers.extend(asked.ok().filter(|reply| reply.status.is_success()).map(|reply| (topic, reply.body)));
+        responses
+            .extend(asked.ok().filter(|reply| reply.status.is_success()).map(|reply| (topic, reply.body)));
     }
-    for (topic, data) in &answers {
+    for (topic, data) in &responses {
         cluster_data.take(&Event { topic: (*topic).to_owned(), data: data.clone() }, now_ms);
     }
     let theme = Theme { colour: false, ..Theme::of_environment() };
     let (width, height) = size();
     let text = plain_frame(&cluster_data, theme, now_ms, width, height)?;
-    let json = cluster_data::data(&answers);
-    Ok(Answer { code: health.exit_code(), ..Answer::with_json(text, json) })
+    let json = cluster_data::data(&responses);
+    Ok(CommandOutput { code: health.exit_code(), ..CommandOutput::with_json(text, json) })
 }
 
 fn size() -> (u16, u16) {
@@ -117,7 +118,7 @@ fn lines(terminal: &Terminal<TestBackend>) -> Vec<String> {
 }
 
 /// Shows the live screen until `q` or a signal.
-async fn watch(session: Session) -> Result<Answer, Failure> {
+async fn watch(session: Session) -> Result<CommandOutput, Failure> {
     let theme = Theme::of_environment();
     let broken = |error: std::io::Error| Failure::local(format!("the terminal: {error}\n"));
     let mut hangup = signal(SignalKind::hangup()).map_err(broken)?;
@@ -125,7 +126,7 @@ async fn watch(session: Session) -> Result<Answer, Failure> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(broken)?;
     let mut taken = RawTerminal::take().map_err(broken)?;
     let (send, mut news) = mpsc::channel(feed::QUEUED_EVENTS_MAX);
-    let (answer, mut answers) = mpsc::channel(1);
+    let (response, mut responses) = mpsc::channel(1);
     let follower = tokio::spawn(feed::follow(session.clone(), send));
     let mut keys = terminal::keys();
     let (mut live, mut screen) = (ClusterData::default(), Screen::default());
@@ -141,8 +142,8 @@ async fn watch(session: Session) -> Result<Answer, Failure> {
                 FeedEvent::Event(event) => live.take(&event, units::now_ms()),
                 FeedEvent::Broken(why) => live.broken = Some(why),
             },
-            Some((question, lines)) = answers.recv() => {
-                screen.answered(question, lines);
+            Some((question, lines)) = responses.recv() => {
+                screen.responded(question, lines);
                 draw = true;
             }
             input = keys.recv() => {
@@ -154,7 +155,7 @@ async fn watch(session: Session) -> Result<Answer, Failure> {
                     match screen.key(key, shown) {
                         None => {}
                         Some(UserAction::Quit) => break,
-                        Some(UserAction::Why(kind, id)) => ask(&session, kind, id, (screen.ask(), answer.clone())),
+                        Some(UserAction::Why(kind, id)) => ask(&session, kind, id, (screen.ask(), response.clone())),
                         Some(UserAction::Copy(page)) => {
                             let url = page_url(&session, page);
                             let copied = taken.copy(&url).map(|()| format!("copied {url}"));
@@ -182,15 +183,20 @@ async fn watch(session: Session) -> Result<Answer, Failure> {
     }
     follower.abort();
     drop(taken);
-    Ok(Answer { code, ..Answer::words("") })
+    Ok(CommandOutput { code, ..CommandOutput::words("") })
 }
 
-/// The number of a question, and its answer.
-type WhyAnswer = (u64, Vec<String>);
+/// The number of a question, and its response.
+type WhyResponse = (u64, Vec<String>);
 
-/// Requests the reasons in a separate task, so that the screen continues. The screen uses the number of the question to
-/// drop outdated answers.
-fn ask(session: &Session, kind: &'static str, id: u64, (question, answer): (u64, mpsc::Sender<WhyAnswer>)) {
+/// Requests the reasons in a separate task, so that the screen continues. The screen uses the number of the
+/// question to drop outdated responses.
+fn ask(
+    session: &Session,
+    kind: &'static str,
+    id: u64,
+    (question, response): (u64, mpsc::Sender<WhyResponse>),
+) {
     let session = session.clone();
     tokio::spawn(async move {
         let lines = match why::ask(&session, kind, id, None).await {
@@ -198,7 +204,7 @@ fn ask(session: &Session, kind: &'static str, id: u64, (question, answer): (u64,
             Err(failure) => failure.words.lines().map(str::to_owned).collect(),
         };
         // The screen may be closed by now.
-        let _ = answer.send((question, lines)).await;
+        let _ = response.send((question, lines)).await;
     });
 }
 

@@ -42,7 +42,7 @@ pub struct Screen {
     going: bool,
     /// The number of the last question.
     asked: u64,
-    /// The question whose answer the pane will show.
+    /// The question whose response the pane will show.
     awaited: Option<u64>,
 }
 
@@ -108,20 +108,21 @@ impl Screen {
         None
     }
 
-    /// Opens the pane at its first line. An answer that arrives later does not replace it.
+    /// Opens the pane at its first line. A response that arrives later does not replace it.
     pub fn show(&mut self, lines: Vec<String>) {
         (self.pane, self.scroll, self.awaited) = (Some(lines), 0, None);
     }
 
-    /// Returns the number of a new question. Only the answer to this question will be shown.
+    /// Returns the number of a new question. Only the response to this question will be shown.
     pub fn ask(&mut self) -> u64 {
         self.asked += 1;
         self.awaited = Some(self.asked);
         self.asked
     }
 
-    /// Shows the answer to a question, unless another question was asked or the pane was closed in the meantime.
-    pub fn answered(&mut self, question: u64, lines: Vec<String>) {
+    /// Shows the response to a question, unless another question was asked or the pane was closed in the
+    /// meantime.
+    pub fn responded(&mut self, question: u64, lines: Vec<String>) {
         if self.awaited == Some(question) {
             self.show(lines);
         }
@@ -166,7 +167,8 @@ impl Screen {
         None
     }
 
-    /// A number finds a Region, `store N` finds a store, and any other text finds a store by a part of its address.
+    /// A number finds a Region, `store N` finds a store, and any other text finds a store by a part of its
+    /// address.
     fn find(&mut self, text: &str, cluster_data: &ClusterData) -> Option<UserAction> {
         if let Ok(region) = text.trim_start_matches("region ").parse() {
             return Some(UserAction::Why("region", region));
@@ -280,22 +282,22 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_question_is_answered_and_none_once_the_pane_is_closed() {
+    fn only_the_last_question_is_served_and_none_once_the_pane_is_closed() {
         let (mut screen, cluster_data) = (Screen::default(), cluster_data());
         let lines = |text: &str| vec![text.to_owned()];
         let (first, second) = (screen.ask(), screen.ask());
-        screen.answered(second, lines("second"));
-        screen.answered(first, lines("first, late"));
+        screen.responded(second, lines("second"));
+        screen.responded(first, lines("first, late"));
         assert_eq!(screen.pane, Some(lines("second")));
         for closing in ["\u{1b}", "gs"] {
             let third = screen.ask();
             press(&mut screen, &cluster_data, closing);
-            screen.answered(third, lines("third"));
+            screen.responded(third, lines("third"));
             assert_eq!(screen.pane, None, "{closing:?}");
         }
         let fourth = screen.ask();
         press(&mut screen, &cluster_data, "?");
-        screen.answered(fourth, lines("fourth"));
+        screen.responded(fourth, lines("fourth"));
         assert_ne!(screen.pane, Some(lines("fourth")), "the help was asked for later");
     }
 

@@ -60,8 +60,8 @@ fn letter(cell: Cell, theme: Theme) -> Span<'static> {
     Span::styled(if theme.unicode { fine } else { plain }, theme.style(tone))
 }
 
-/// Distributes the cells of the map over the columns of the screen. A column shows a problem if any of its cells has
-/// one.
+/// Distributes the cells of the map over the columns of the screen. A column shows a problem if any of its
+/// cells has one.
 fn cells(map: &KeyMap, width: usize) -> Vec<Cell> {
     let count = map.regions.len();
     if count == 0 || width == 0 {

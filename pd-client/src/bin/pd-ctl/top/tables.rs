@@ -151,8 +151,8 @@ pub fn table(
     shown
 }
 
-/// Each column is as wide as its widest cell plus a space, up to its limit. All rows count, so that the columns do not
-/// move while the user scrolls.
+/// Each column is as wide as its widest cell plus a space, up to its limit. All rows count, so that the
+/// columns do not move while the user scrolls.
 fn fitted(header: &[&'static str], rows: &[Vec<Span<'static>>], most: &[usize]) -> Vec<usize> {
     let widest = |at: usize| {
         let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.content.chars().count());

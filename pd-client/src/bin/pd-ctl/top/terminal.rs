@@ -47,7 +47,8 @@ impl RawTerminal {
         }
     }
 
-    /// Copies a text to the clipboard of the user's own terminal, even if that is on another machine (OSC 52).
+    /// Copies a text to the clipboard of the user's own terminal, even if that is on another machine (OSC
+    /// 52).
     pub fn copy(&mut self, text: &str) -> io::Result<()> {
         let mut stdout = io::stdout();
         write!(stdout, "\u{1b}]52;c;{}\u{7}", STANDARD.encode(text))?;
@@ -61,7 +62,8 @@ impl Drop for RawTerminal {
     }
 }
 
-/// Restores the terminal. Only the first call has an effect, because a panic and the normal end can both call this.
+/// Restores the terminal. Only the first call has an effect, because a panic and the normal end can both call
+/// this.
 fn give_back() {
     if TAKEN.swap(false, Ordering::SeqCst) {
         // If the terminal is already gone, there is nothing left to do.

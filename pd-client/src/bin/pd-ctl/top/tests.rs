@@ -156,7 +156,7 @@ fn scenes() -> Vec<(&'static str, ClusterData)> {
 
 #[test]
 fn generated_frames_are_current() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/bin/pd-ctl/top/frames");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/bin/pd-ctl/top/frames");
     let theme = Theme { colour: true, unicode: true };
     let mut wrong = Vec::new();
     for (name, cluster_data) in scenes() {
@@ -166,9 +166,9 @@ fn generated_frames_are_current() {
                 .draw(|frame| frame::draw(frame, &cluster_data, &Screen::default(), theme, NOW_MS))
                 .unwrap();
             let drawn = lines(&terminal).join("\n") + "\n";
-            let path = format!("{folder}/{name}-{width}x{height}.txt");
+            let path = format!("{directory}/{name}-{width}x{height}.txt");
             if std::env::var_os("UPDATE").is_some() {
-                std::fs::create_dir_all(folder).unwrap();
+                std::fs::create_dir_all(directory).unwrap();
                 std::fs::write(&path, &drawn).unwrap();
             }
             let expected = std::fs::read_to_string(&path).unwrap_or_default();
@@ -201,7 +201,7 @@ fn every_frame_names_the_health_status_and_the_footer_stays() {
 }
 
 #[test]
-fn a_long_answer_is_read_to_its_end() {
+fn a_long_response_is_read_to_its_end() {
     let (_, cluster_data) = scenes().remove(0);
     let theme = Theme { colour: false, unicode: true };
     let reason = "store 517 holds 7 replicas and gets no more: store 517 uses 26 per mille of its target of 7.0 MiB, heard 3 s ago";

@@ -1,4 +1,5 @@
-//! Words, shapes and colours. Words and shapes alone say everything. Colours are added if the terminal supports them.
+//! Words, shapes and colours. Words and shapes alone say everything. Colours are added if the terminal
+//! supports them.
 
 use api::{Liveness, NodeState, Severity};
 use ratatui::style::{Color, Modifier, Style};

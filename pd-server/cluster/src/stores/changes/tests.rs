@@ -19,7 +19,8 @@ fn records() -> StoreRecords {
     StoreRecords::new(vec![store], Version::new(8, 5, 0))
 }
 
-/// Regression test: the write of a store's record put an old cluster version into the records, and it stayed there.
+/// Regression test: the write of a store's record put an old cluster version into the records, and it stayed
+/// there.
 #[test]
 fn a_version_set_by_hand_outlives_a_record_under_way() {
     let (mut records, mut writes) = (records(), StoreChanges::default());
@@ -51,8 +52,8 @@ fn the_cluster_version_only_rises_with_a_store() {
     assert!(raise_version(&mut Map::new(), &Version::new(0, 0, 1)));
 }
 
-/// Regression test: a record was too large to be written as a tombstone. The write was repeated forever, and nobody was
-/// informed.
+/// Regression test: a record was too large to be written as a tombstone. The write was repeated forever, and
+/// nobody was informed.
 #[test]
 fn a_tombstone_that_cannot_be_written_is_noted_until_it_is_written_or_not_needed() {
     let (mut records, mut writes) = (records(), StoreChanges::default());

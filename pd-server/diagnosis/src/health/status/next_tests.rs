@@ -1,5 +1,5 @@
-//! Checks the steps that the health status suggests. `next.txt` lists examples of all of them, and `tests/tests/repository/docs.rs`
-//! checks that `pd-ctl` has these commands.
+//! Checks the steps that the health status suggests. `next.txt` lists examples of all of them, and
+//! `tests/tests/repository/docs.rs` checks that `pd-ctl` has these commands.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -117,7 +117,8 @@ fn statuses() -> [Health; 13] {
         address: address.clone(),
         others: vec![unhealthy],
         security: unprotected("pd-2"),
-        installations: [("pd-1".to_owned(), installation), ("pd-3".to_owned(), Installation::default())].into(),
+        installations: [("pd-1".to_owned(), installation), ("pd-3".to_owned(), Installation::default())]
+            .into(),
         planner_stuck_ms: Some(5_000),
         clock_ahead_ms: 40,
         timestamps_ahead_ms: 20_000,
@@ -130,7 +131,7 @@ fn statuses() -> [Health; 13] {
         others: Vec::new(),
         gc_need: Some(Ok(Blocker::Transaction { server: "tidb-1".into(), start_ts: 1 })),
         disk: Some(disk::Full {
-            folder: "/var/lib/pd".into(),
+            directory: "/var/lib/pd".into(),
             free: disk::Free { bytes: 0, files: 64 },
             needed: disk::Free { bytes: 64 << 20, files: 64 },
         }),

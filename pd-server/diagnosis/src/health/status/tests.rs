@@ -258,7 +258,7 @@ fn other_members_need_attention() {
 }
 
 #[test]
-fn a_member_that_answers_and_does_not_follow_needs_attention() {
+fn a_member_that_responds_and_does_not_follow_needs_attention() {
     let stuck = MemberState { lag_entries: Some(3), stuck_ms: Some(10_000), ..other("pd-2") };
     let lost =
         MemberState { lag_entries: Some(3), healthy: Some(false), lost_entries: true, ..other("pd-3") };
@@ -283,10 +283,13 @@ fn a_member_that_does_not_apply_its_log_needs_attention() {
 }
 
 #[test]
-fn a_full_disk_is_reported_with_its_member_and_folder() {
+fn a_full_disk_is_reported_with_its_member_and_directory() {
     let needed = disk::Free { bytes: 64 << 20, files: 64 };
-    let of =
-        |bytes, files| disk::Full { folder: "/data/pd-1".into(), free: disk::Free { bytes, files }, needed };
+    let of = |bytes, files| disk::Full {
+        directory: "/data/pd-1".into(),
+        free: disk::Free { bytes, files },
+        needed,
+    };
     let disk = of(3 << 20, 1_000);
     let full = MemberState { disk_full: true, ..other("pd-3") };
     let others = vec![other("pd-2"), full];
@@ -360,7 +363,7 @@ fn a_clock_that_is_held_back_needs_attention() {
 }
 
 #[test]
-fn a_planner_that_does_not_answer_is_reported_with_the_age_of_what_is_known() {
+fn a_planner_that_does_not_respond_is_reported_with_the_age_of_what_is_known() {
     let member = MemberPart { planner_stuck_ms: Some(12_000), ..leader() };
     let old = ClusterPart { wall_ms_at: 986_500, ..whole() };
     let health = health_status(Some(&old), &member);

@@ -1,4 +1,5 @@
-//! The load of a store or Region, what the planner does about it, and whether moving or splitting a Region would help.
+//! The load of a store or Region, what the planner does about it, and whether moving or splitting a Region
+//! would help.
 
 use api::{Reason, Why, WhyLoad};
 use input::key_text::{Table, is_row};
@@ -89,14 +90,14 @@ impl LoadFacts {
     /// Reads the planner. Runs on the owner's thread.
     pub fn ask(planner: &Planner, now: Time, region: &RegionView, facts: Option<&RegionFacts>) -> LoadFacts {
         let (reader, mut around) = (planner.reader(), Vec::new());
-        let look = |it: &RegionRef<'_>| (it.start_key(), it.end_key(), it.rates(now));
+        let visit = |it: &RegionRef<'_>| (it.start_key(), it.end_key(), it.rates(now));
         let (mut start, mut end) = (region.meta.start_key.clone(), region.meta.end_key.clone());
         for _ in 0..NEIGHBOURS {
-            if let Some((key, _, rates)) = reader.region_ref_before(&start, look) {
+            if let Some((key, _, rates)) = reader.region_ref_before(&start, visit) {
                 start = key;
                 around.push(rates);
             }
-            if let Some((_, key, rates)) = reader.region_ref(&end, look).filter(|_| !end.is_empty()) {
+            if let Some((_, key, rates)) = reader.region_ref(&end, visit).filter(|_| !end.is_empty()) {
                 end = key;
                 around.push(rates);
             }
@@ -112,7 +113,8 @@ impl LoadFacts {
         }
     }
 
-    /// Adds the load to an explanation, with advice if the Region is hot. `has_buckets` says whether PD could split it by load.
+    /// Adds the load to an explanation, with advice if the Region is hot. `has_buckets` says whether PD could
+    /// split it by load.
     pub fn add_to(&self, why: &mut Why, view: &RegionView, has_buckets: bool) {
         if let Some(region) = &mut why.region {
             region.load = Some(to_api(self.region));

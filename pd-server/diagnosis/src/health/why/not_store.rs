@@ -7,7 +7,7 @@ use scheduler::{Refusal, RegionView, StoreFit};
 use super::super::reason::{reason, remedies};
 use super::unique;
 
-/// The answer about one store. It replaces the answer about the state of the Region.
+/// The response about one store. It replaces the response about the state of the Region.
 pub fn explain(region: Why, view: &RegionView, fit: &StoreFit) -> Why {
     let of = format!("region {}", view.meta.id);
     let mut lines: Vec<Reason> = fit.refuses.iter().chain(&fit.waits).map(reason).collect();
@@ -54,8 +54,8 @@ fn summary(of: &str, fit: &StoreFit) -> String {
     }
 }
 
-/// The deciding preference if no filter excludes the store: which store is chosen first, and whether balancing would
-/// move replicas to this one.
+/// The deciding preference if no filter excludes the store: which store is chosen first, and whether
+/// balancing would move replicas to this one.
 fn preference(fit: &StoreFit) -> Option<Reason> {
     let store = fit.store;
     let line = |text, limit| {

@@ -17,8 +17,8 @@ const fn word(state: PeerState) -> &'static str {
     }
 }
 
-/// The problem of a replica and its duration. `replaced` says what happens to a lost replica, and after how many
-/// seconds.
+/// The problem of a replica and its duration. `replaced` says what happens to a lost replica, and after how
+/// many seconds.
 pub(super) fn line(of: &PeerFit, now: Time, replaced: &(String, Option<u64>)) -> Option<Reason> {
     // A replica that leaves anyway is replaced without a pause.
     let at_once = ("it is replaced as soon as possible".to_owned(), None);
@@ -70,7 +70,8 @@ pub(super) fn why(of: &PeerFit, fit: &RegionFit, now: Time) -> WhyPeer {
     }
 }
 
-/// For how many seconds a replica is lost: the silence of its store, or else the time that its leader reports.
+/// For how many seconds a replica is lost: the silence of its store, or else the time that its leader
+/// reports.
 fn lost_s(of: &PeerFit, now: Time) -> Option<u64> {
     match of.health.state() {
         PeerState::StoreLost(_) => Some(now.ms_since(of.health.store.silent_since) / 1_000),

@@ -70,12 +70,14 @@ pub fn explain(selector: &str, facts: &StoresFacts, health: &Health) -> Why {
     let waiting = stores
         .iter()
         .filter(|it| it.status.health.problem() == Some(StoreProblem::Disconnected) && !it.status.is_held);
-    lines.extend(waiting.map(|store| store.status.silent_since).min().map(|since| {
+    let when_due = waiting.map(|store| store.status.silent_since).min().map(|since| {
         format!(
             "PD starts to replace their replicas in {}",
             duration(max_store_down_ms.saturating_sub(now.ms_since(since)))
         )
-    }));
+    });
+    // The status also knows whether PD will be able to replace them.
+    lines.extend(checks().find_map(|check| check.outlook.clone()).or(when_due));
     let holds = health.holds.iter().filter(|hold| hold.stores.iter().any(is_selected));
     lines.extend(holds.map(|hold| {
         format!(

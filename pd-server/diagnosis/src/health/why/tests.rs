@@ -1,4 +1,4 @@
-//! Tests of the answers that people read.
+//! Tests of the responses that people read.
 
 use scheduler::{
     Config, LabelConstraint, NodeState, Peer, PlacementRule, PlacementRules, RegionEpoch, RegionMeta,
@@ -234,7 +234,8 @@ fn without_a_majority_why_says_what_helps() {
     assert_eq!(why.lines.len(), 1, "reported once: {:?}", why.lines);
 }
 
-/// Regression test: `why` said that a drain goes on, although the Regions of the store had lost their majority.
+/// Regression test: `why` said that a drain goes on, although the Regions of the store had lost their
+/// majority.
 #[test]
 fn a_drain_shows_what_the_health_status_says_of_its_store() {
     let mut planner = planner();

@@ -69,8 +69,8 @@ struct Mount {
     options: String,
 }
 
-/// The first mount of each disk, because containers mount parts of a disk in many places. File systems of other machines are
-/// left out. They could hang.
+/// The first mount of each disk, because containers mount parts of a disk in many places. File systems of
+/// other machines are left out. They could hang.
 fn mounts(text: &str) -> Vec<Mount> {
     let mut seen = BTreeSet::new();
     let mount = |line: &str| {

@@ -1,5 +1,6 @@
-//! The machine of this member: its hardware, its load, and the settings of its kernel. Kinds and names are those of tikv/pd,
-//! because people query them in tables of TiDB. A value that the kernel does not give is missing.
+//! The machine of this member: its hardware, its load, and the settings of its kernel. Kinds and names are
+//! those of tikv/pd, because people query them in tables of TiDB. A value that the kernel does not give is
+//! missing.
 
 mod hardware;
 mod load;

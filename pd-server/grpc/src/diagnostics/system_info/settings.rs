@@ -8,7 +8,8 @@ use std::path::Path;
 
 use super::{Device, kernel_file};
 
-/// Maximum number of settings. A machine has about a thousand, and some dozens more for each network interface.
+/// Maximum number of settings. A machine has about a thousand, and some dozens more for each network
+/// interface.
 const SETTINGS_MAX: usize = 4_096;
 /// Maximum number of bytes of a value. The rest is left out.
 const VALUE_BYTES_MAX: usize = 1_024;
@@ -26,17 +27,17 @@ pub fn settings() -> Vec<Device> {
     devices
 }
 
-/// The settings below a folder. Those that only root may read are left out, because some are secret keys. If there are too
-/// many, those of single network interfaces are missing, which are the deepest.
+/// The settings below a directory. Those that only root may read are left out, because some are secret keys.
+/// If there are too many, those of single network interfaces are missing, which are the deepest.
 fn sysctl(root: &Path, settings_max: usize) -> Vec<(String, String)> {
-    let (mut folders, mut settings) = (VecDeque::from([root.to_path_buf()]), Vec::new());
-    while let Some(folder) = folders.pop_front()
+    let (mut directories, mut settings) = (VecDeque::from([root.to_path_buf()]), Vec::new());
+    while let Some(directory) = directories.pop_front()
         && settings.len() < settings_max
     {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let Ok(meta) = entry.metadata() else { continue };
             if meta.is_dir() {
-                folders.push_back(entry.path());
+                directories.push_back(entry.path());
             } else if meta.mode() & READABLE_BY_ALL != 0 {
                 settings.extend(setting(root, &entry.path()));
             }

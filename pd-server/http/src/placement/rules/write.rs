@@ -1,5 +1,5 @@
-//! Changes of placement rules. A rejected request changes nothing. With `?dry-run=1`, none changes anything, and the response
-//! is a forecast of the moves.
+//! Changes of placement rules. A rejected request changes nothing. With `?dry-run=1`, none changes anything,
+//! and the response is a forecast of the moves.
 
 use std::sync::Arc;
 
@@ -72,8 +72,8 @@ impl FromRequestParts<AppState> for RuleChange {
 }
 
 impl RuleChange {
-    /// Makes the change and responds with `done`, and with the rules that too few stores match now. A change that is only
-    /// tried out returns its forecast.
+    /// Makes the change and responds with `done`, and with the rules that too few stores match now. A change
+    /// that is only tried out returns its forecast.
     async fn make(
         &self,
         done: &str,
@@ -115,8 +115,8 @@ impl RuleChange {
     }
 }
 
-/// The response to a change of placement rules or label rules that was rejected. If the request had several rules, it names
-/// the wrong one.
+/// The response to a change of placement rules or label rules that was rejected. If the request had several
+/// rules, it names the wrong one.
 pub fn rejected(error: &RuleChangeError, has_several: bool) -> Response<Body> {
     let text = error.to_string();
     match error {

@@ -61,8 +61,8 @@ impl TestMember {
     }
 }
 
-/// The build that a member announces in its handshake is the one that the group records and that the health check
-/// compares.
+/// The build that a member announces in its handshake is the one that the group records and that the health
+/// check compares.
 #[test]
 fn another_build_is_recorded_by_its_handshake() {
     let mut here = TestMember::with_other("127.0.0.1:1");
@@ -141,8 +141,8 @@ async fn listener() -> (TcpListener, String) {
     (listener, address)
 }
 
-/// Returns whether a member believes that it was removed after the other one rejects its handshake like this. `leader`
-/// is the leader that it knows meanwhile.
+/// Returns whether a member believes that it was removed after the other one rejects its handshake like this.
+/// `leader` is the leader that it knows meanwhile.
 async fn believes(leader: Option<u64>, refusal: impl Fn(&TestMember) -> (String, MemberIdentity)) -> bool {
     let (listener, address) = listener().await;
     let here = TestMember::with_other(&address);
@@ -187,7 +187,8 @@ async fn a_member_that_applies_a_removal_during_a_handshake_is_not_removed_itsel
     });
     tokio::task::spawn_blocking(move || is_asked.recv().unwrap()).await.unwrap();
 
-    // The other member's successful response arrives after this member has applied the removal of that member.
+    // The other member's successful response arrives after this member has applied the removal of that
+    // member.
     let context = testing::txn(1, member_records::remove(&Keys::new(CLUSTER_ID), &other));
     let change = ConfChangeV2 { context, ..ConfChangeV2::default() };
     let next = ConfState::default();
@@ -237,7 +238,8 @@ fn only_a_voters_clock_holds_back_and_not_for_ever() {
         let conf_state = ConfState { voters: voters.to_vec(), learners: vec![2], ..ConfState::default() };
         group.send_replace(GroupStatus { conf_state, ..GroupStatus::default() });
         here.directory.handle_handshake(&identity_of(&here.other).to_bytes(), Some(reading)).unwrap();
-        // In this order, a millisecond that passes between the two reads does not look like a clock that is held back.
+        // In this order, a millisecond that passes between the two reads does not look like a clock that is
+        // held back.
         let unguarded_ms = here.clock.unguarded_ms();
         here.clock.now_ms() < unguarded_ms
     };
@@ -302,7 +304,8 @@ fn the_handshakes_of_later_members_are_limited() {
     );
 }
 
-/// The first start of this member was interrupted after it had agreed, and the other first members are gone by now.
+/// The first start of this member was interrupted after it had agreed, and the other first members are gone
+/// by now.
 #[test]
 fn a_later_member_shows_that_the_group_has_begun() {
     let here = TestMember::with_other("127.0.0.1:1");

@@ -1,5 +1,5 @@
-//! Rewrites the records that tikv/pd would reject, misread or crash on. Each keeps its meaning for this group, so the conversion
-//! does no harm if the hand-back then fails.
+//! Rewrites the records that tikv/pd would reject, misread or crash on. Each keeps its meaning for this
+//! group, so the conversion does no harm if the hand-back then fails.
 
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
@@ -97,7 +97,8 @@ fn cap_bursts(value: &mut Value) -> bool {
     has_changed
 }
 
-/// The writes that convert the configuration, which is `stored`. They belong into the transaction that stops the group.
+/// The writes that convert the configuration, which is `stored`. They belong into the transaction that stops
+/// the group.
 pub(super) fn of_config(
     kv: &Kv,
     keys: &Keys,

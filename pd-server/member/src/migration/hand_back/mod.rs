@@ -1,6 +1,6 @@
-//! This group's part of a hand-back: it stops for good. One record does that, after which the state machine rejects every write
-//! and no member leads. In place, each member then writes the state into the files of its tikv/pd. To any other tikv/pd,
-//! `pd-ctl hand-back` takes a snapshot.
+//! This group's part of a hand-back: it stops for good. One record does that, after which the state machine
+//! rejects every write and no member leads. In place, each member then writes the state into the files of its
+//! tikv/pd. To any other tikv/pd, `pd-ctl hand-back` takes a snapshot.
 
 mod checks;
 mod conversions;
@@ -27,8 +27,8 @@ use super::Switch;
 use crate::pd::Pd;
 use crate::{Member, Members};
 
-/// The files that a hand-back writes continue this many terms and entries after the newest log of a replaced member. Members that were
-/// not replaced can be a little further, and must still get a snapshot.
+/// The files that a hand-back writes continue this many terms and entries after the newest log of a replaced
+/// member. Members that were not replaced can be a little further, and must still get a snapshot.
 const LOG_GAP: u64 = 1_000_000;
 
 /// Why a group has not stopped.
@@ -146,8 +146,8 @@ pub async fn retire(pd: &Pd, writer: &Writer, request: HandBackRequest) -> Resul
     Ok(())
 }
 
-/// Where the old etcd continues after a hand-back in place. `None` if a member is too old to write its files, so that `pd-ctl` has to
-/// deliver the records after the restart.
+/// Where the old etcd continues after a hand-back in place. `None` if a member is too old to write its files,
+/// so that `pd-ctl` has to deliver the records after the restart.
 async fn next_etcd_log(pd: &Pd, switch: &Switch) -> Result<Option<EtcdLog>, RetireError> {
     let not_in_place =
         || RetireError::NotPossible("this group has not replaced a tikv/pd in place".to_owned());
@@ -176,8 +176,8 @@ async fn next_etcd_log(pd: &Pd, switch: &Switch) -> Result<Option<EtcdLog>, Reti
     if next.cluster_id.is_empty() { Err(not_in_place()) } else { Ok(Some(next)) }
 }
 
-/// The members and the contents of the old etcd after a hand-back in place. They are the same on every member, because the state no
-/// longer changes. Reads the disk.
+/// The members and the contents of the old etcd after a hand-back in place. They are the same on every
+/// member, because the state no longer changes. Reads the disk.
 pub(super) fn etcd_state(kv: &Kv, members: &Members) -> Result<(Vec<pdpb::Member>, Contents), KvError> {
     let Switch { keys, cluster_id, permit, .. } = Switch::read(kv)?;
     let (revision, mut contents) = (kv.revision(), Contents::default());

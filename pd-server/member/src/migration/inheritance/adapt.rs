@@ -1,4 +1,5 @@
-//! Converts the records of a tikv/pd as an upgrade of tikv/pd would, or so that they mean here what they meant there.
+//! Converts the records of a tikv/pd as an upgrade of tikv/pd would, or so that they mean here what they
+//! meant there.
 
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
@@ -33,8 +34,8 @@ pub(super) fn adapt(keys: &Keys, records: &mut Records) {
     adapt_config::adapt(keys, records);
 }
 
-/// Moves each JSON record below `prefix` to the key that its content gives, unless that exists. tikv/pd trusts the content, and
-/// removes repeated slashes from keys.
+/// Moves each JSON record below `prefix` to the key that its content gives, unless that exists. tikv/pd
+/// trusts the content, and removes repeated slashes from keys.
 fn move_to_own_keys(records: &mut Records, prefix: &Bytes, key_of: impl Fn(&Value) -> Option<Bytes>) {
     let moves = below(records, prefix.clone()).filter_map(|(key, record)| {
         let right = key_of(&serde_json::from_slice(record).ok()?).filter(|right| right != key)?;
@@ -47,8 +48,8 @@ fn move_to_own_keys(records: &mut Records, prefix: &Bytes, key_of: impl Fn(&Valu
     }
 }
 
-/// With Local TSO, each data centre has a bound of its own, and in microservice mode each keyspace group. Timestamps must continue
-/// above all of them.
+/// With Local TSO, each data centre has a bound of its own, and in microservice mode each keyspace group.
+/// Timestamps must continue above all of them.
 fn join_timestamp_bounds(keys: &Keys, records: &mut Records) {
     let root = keys.root();
     let bounds = below(records, root.clone()).filter_map(|(key, record)| {
@@ -84,7 +85,8 @@ fn keep_safe_points_of_keyspaces(keys: &Keys, records: &mut Records) {
     }
 }
 
-/// tikv/pd writes the start of a label in the time zone of its machine, whose offset is not known here. Such labels start again.
+/// tikv/pd writes the start of a label in the time zone of its machine, whose offset is not known here. Such
+/// labels start again.
 pub(super) fn restart_local_labels(keys: &Keys, records: &mut Records, now_ms: u64) {
     let prefix = keys.region_label("");
     for (_, record) in records.range_mut(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix)) {
@@ -103,8 +105,9 @@ fn below(records: &Records, prefix: Bytes) -> impl Iterator<Item = (&Bytes, &Byt
     records.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix))
 }
 
-/// Up to v8.5, tikv/pd grants the garbage collector the smallest service safe point, and TiDB writes it as the transaction
-/// safe point only later. If the takeover came in between, this server would accept barriers below the granted safe point.
+/// Up to v8.5, tikv/pd grants the garbage collector the smallest service safe point, and TiDB writes it as
+/// the transaction safe point only later. If the takeover came in between, this server would accept barriers
+/// below the granted safe point.
 fn raise_txn_safe_points(keys: &Keys, records: &mut Records) {
     let workers = records.iter().filter(|(key, _)| key.ends_with(GC_WORKER.as_bytes()));
     let granted = workers.filter_map(|(key, record)| {

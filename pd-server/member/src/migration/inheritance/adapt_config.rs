@@ -1,4 +1,5 @@
-//! Converts the configuration of a tikv/pd and the settings of its schedulers, as an upgrade of tikv/pd would.
+//! Converts the configuration of a tikv/pd and the settings of its schedulers, as an upgrade of tikv/pd
+//! would.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +31,8 @@ pub(super) fn adapt(keys: &Keys, records: &mut Records) {
     records.insert(keys.config(), config.to_string().into());
 }
 
-/// tikv/pd keeps an entry of the list as it was when the scheduler was added, and the present settings in a record of their own.
+/// tikv/pd keeps an entry of the list as it was when the scheduler was added, and the present settings in a
+/// record of their own.
 fn schedulers(keys: &Keys, records: &mut Records, mut entries: Vec<SchedulerEntry>) -> Vec<SchedulerEntry> {
     for default in default_schedulers() {
         if entries.iter().all(|entry| entry.kind != default.kind) {
@@ -81,7 +83,8 @@ fn ranges_to_hex(by_store: &mut Value) {
     }
 }
 
-/// tikv/pd does not check what it loads. Here, one invalid label would give its whole setting the default value.
+/// tikv/pd does not check what it loads. Here, one invalid label would give its whole setting the default
+/// value.
 fn drop_invalid_labels(config: &mut Value) {
     if let Some(Value::String(labels)) = config.pointer_mut("/replication/location-labels") {
         let mut seen = BTreeSet::new();

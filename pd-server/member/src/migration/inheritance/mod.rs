@@ -1,5 +1,6 @@
-//! The records with which a new group starts when it takes over a cluster of tikv/pd. They come from the data directory of a stopped
-//! member, or from a running group. Paths and encodings are the same, so most records are copied unchanged.
+//! The records with which a new group starts when it takes over a cluster of tikv/pd. They come from the data
+//! directory of a stopped member, or from a running group. Paths and encodings are the same, so most records
+//! are copied unchanged.
 
 mod adapt;
 mod adapt_config;
@@ -32,7 +33,8 @@ pub enum Origin {
     TakenOver(Arc<Inheritance>),
     /// A snapshot of a group that is lost.
     Snapshot(Arc<RestoredSnapshot>),
-    /// The cluster to take over cannot be read now. An earlier start may have copied it already. The text is the reason.
+    /// The cluster to take over cannot be read now. An earlier start may have copied it already. The text is
+    /// the reason.
     Unreadable(String),
 }
 
@@ -58,8 +60,8 @@ pub(super) fn is_copied(key: &[u8]) -> bool {
 }
 
 impl Inheritance {
-    /// Reads the data directory of a stopped tikv/pd member. Fails if there is none, if tikv/pd still runs, or if its files
-    /// are damaged.
+    /// Reads the data directory of a stopped tikv/pd member. Fails if there is none, if tikv/pd still runs,
+    /// or if its files are damaged.
     pub fn read(data_dir: &Path) -> io::Result<Self> {
         let (contents, _) = etcd_files::read(data_dir, is_copied)?;
         check_sizes(contents.records.values())
@@ -71,7 +73,8 @@ impl Inheritance {
         let keys = Keys::new(inheritance.cluster_id);
         let leases = contents.leases.into_iter().map(|(id, ttl_s)| key_changes::lease(&keys, id, ttl_s));
         inheritance.leased = leases.chain(leased).collect();
-        // The files of a follower may lack the last writes, and an earlier takeover of them may have allocated IDs.
+        // The files of a follower may lack the last writes, and an earlier takeover of them may have
+        // allocated IDs.
         let last_ids = skip_ids(&keys, &inheritance.records)?;
         inheritance.records.extend(last_ids);
         inheritance.start_at(pd_kv::wall_clock::now_ms());
@@ -95,7 +98,8 @@ impl Inheritance {
         Ok(Self { cluster_id, revision: Revision(revision), fenced, bound_ns, records, leased: Vec::new() })
     }
 
-    /// Adapts what depends on the time of the takeover. A shadow leaves this out, because it compares one read with the next.
+    /// Adapts what depends on the time of the takeover. A shadow leaves this out, because it compares one
+    /// read with the next.
     pub(super) fn start_at(&mut self, now_ms: u64) {
         adapt::restart_local_labels(&Keys::new(self.cluster_id), &mut self.records, now_ms);
     }

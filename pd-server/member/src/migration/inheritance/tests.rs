@@ -1,4 +1,5 @@
-//! Uses a file that bbolt 1.3 wrote, with records of etcd: two levels of pages, an old version, a deletion, and leases.
+//! Uses a file that bbolt 1.3 wrote, with records of etcd: two levels of pages, an old version, a deletion,
+//! and leases.
 
 use std::io::Read;
 

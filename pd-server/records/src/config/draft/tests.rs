@@ -157,7 +157,8 @@ fn a_section_that_was_read_can_be_sent_back() {
     draft.set_section("schedule", &shown).unwrap();
     assert_eq!(draft.touched().count(), 0);
 
-    // If one setting is changed before it is sent back, only that setting changes, although others are computed from it.
+    // If one setting is changed before it is sent back, only that setting changes, although others are
+    // computed from it.
     let mut edited = shown.clone();
     edited["max-merge-region-size"] = json!(20);
     edited["default-store-limit"] = json!({"add-peer": 30, "remove-peer": 30});
@@ -299,8 +300,8 @@ fn the_planner_knows_where_stores_of_the_cluster_version_split_a_region() {
 fn exactly_the_settings_that_act_at_once_reach_the_planner() {
     let plain = draft().planner_config();
     assert_eq!(plain, scheduler::Config::default(), "the table and the planner have the same defaults");
-    // These settings act outside the planner: in `StoreRecords`, in HTTP answers, on timestamps and on new keyspaces. So
-    // do the settings of DR Auto-Sync.
+    // These settings act outside the planner: in `StoreRecords`, in HTTP responses, on timestamps and on new
+    // keyspaces. So do the settings of DR Auto-Sync.
     let elsewhere = [
         "cluster-version",
         "reported-version",

@@ -73,8 +73,8 @@ pub(super) fn roles(_: &str, value: &Value) -> Accepted {
     roles_in(value).map(|_| value.clone())
 }
 
-/// Reads measures from a list, or from the comma-separated string that `pd-ctl` sends. None if the list is empty, or if a
-/// measure is unknown or repeated.
+/// Reads measures from a list, or from the comma-separated string that `pd-ctl` sends. None if the list is
+/// empty, or if a measure is unknown or repeated.
 pub(super) fn measures_in(value: &Value) -> Option<Vec<LoadMeasure>> {
     let names: Vec<&str> = match value {
         Value::String(text) => text.split(',').collect(),

@@ -26,14 +26,14 @@ impl LeaderStores {
         Self { store_id_ranges: BTreeMap::new(), batch }
     }
 
-    /// Reads the settings from the list of schedulers, which was checked before. Empty if the scheduler is not in the
-    /// list.
+    /// Reads the settings from the list of schedulers, which was checked before. Empty if the scheduler is
+    /// not in the list.
     pub fn of(entries: &[SchedulerEntry], scheduler: SchedulerName) -> Self {
         Self::read(entries, scheduler).unwrap_or_else(|_| Self::none(scheduler))
     }
 
-    /// Like [`Self::of`], for a list that was not checked. An entry has all settings as JSON, or only the stores
-    /// in `args`, as in a configuration file.
+    /// Like [`Self::of`], for a list that was not checked. An entry has all settings as JSON, or only the
+    /// stores in `args`, as in a configuration file.
     pub(super) fn read(entries: &[SchedulerEntry], scheduler: SchedulerName) -> Result<Self, String> {
         let kind = scheduler.kind();
         let mut all = Self::none(scheduler);

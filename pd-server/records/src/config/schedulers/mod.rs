@@ -1,5 +1,6 @@
-//! Settings of schedulers. The replicated configuration stores them in its list of schedulers, as JSON in tikv/pd's format.
-//! [`table`] defines the settings that are single values or short lists. Stores, key ranges and jobs have their own types.
+//! Settings of schedulers. The replicated configuration stores them in its list of schedulers, as JSON in
+//! tikv/pd's format. [`table`] defines the settings that are single values or short lists. Stores, key ranges
+//! and jobs have their own types.
 
 mod accept;
 mod hex_range;
@@ -40,7 +41,8 @@ pub fn show_slow_network(shown: &mut Map<String, Value>, slow: NetworkSlowStore)
     }
 }
 
-/// Changes settings, and returns false if they already had these values. The error names the first invalid setting.
+/// Changes settings, and returns false if they already had these values. The error names the first invalid
+/// setting.
 pub fn change(
     entries: &mut [SchedulerEntry],
     scheduler: SchedulerName,

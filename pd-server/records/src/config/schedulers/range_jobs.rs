@@ -1,4 +1,5 @@
-//! Jobs of `balance-range-scheduler`. Each spreads the Regions of key ranges evenly over the stores, one job after another.
+//! Jobs of `balance-range-scheduler`. Each spreads the Regions of key ranges evenly over the stores, one job
+//! after another.
 
 use std::time::Duration;
 
@@ -15,9 +16,11 @@ const KEPT_MS: u64 = 7 * 24 * 3_600_000;
 const JOBS_MAX: usize = 32;
 /// Maximum number of key ranges of a job. TiDB sends up to one for each partition of a table.
 const RANGES_MAX: usize = 8_192;
-/// Maximum number of bytes in the name of a job. TiDB joins the names of the schema, the table and the chosen partitions.
+/// Maximum number of bytes in the name of a job. TiDB joins the names of the schema, the table and the chosen
+/// partitions.
 const ALIAS_BYTES_MAX: usize = 64 << 10;
-/// Jobs that are over also make way if the list has more bytes. It is part of the configuration, whose size is limited.
+/// Jobs that are over also make way if the list has more bytes. It is part of the configuration, whose size
+/// is limited.
 const KEPT_BYTES_MAX: usize = 512 << 10;
 
 /// Longest time of a job that names none, as in tikv/pd.

@@ -1,5 +1,6 @@
-//! The settings of a scheduler are stored twice: in the configuration's list of schedulers, and in a record of its own, as in
-//! tikv/pd (`scheduler_config/{name}`). Each change writes both, so that programs that read only the records see it.
+//! The settings of a scheduler are stored twice: in the configuration's list of schedulers, and in a record
+//! of its own, as in tikv/pd (`scheduler_config/{name}`). Each change writes both, so that programs that read
+//! only the records see it.
 //!
 //! The first release wrote only the records. So a new leader copies them into the list.
 
@@ -14,8 +15,8 @@ use crate::config::SchedulerEntry;
 /// A scheduler and the settings in its record.
 pub type Recorded = (SchedulerName, Map<String, Value>);
 
-/// Reads the records of all schedulers that have plain settings ([`table`]). The first release kept stores and key ranges in
-/// the list only. Their records may be outdated ones of tikv/pd.
+/// Reads the records of all schedulers that have plain settings ([`table`]). The first release kept stores
+/// and key ranges in the list only. Their records may be outdated ones of tikv/pd.
 pub fn read(kv: &Kv, keys: &Keys) -> Result<Vec<Recorded>, KvError> {
     let mut recorded = Vec::new();
     for scheduler in SchedulerName::ALL.into_iter().filter(|scheduler| !table(*scheduler).is_empty()) {
@@ -61,7 +62,8 @@ pub fn record_writes(keys: &Keys, before: &[SchedulerEntry], after: &[SchedulerE
     SchedulerName::ALL.into_iter().filter_map(write).collect()
 }
 
-/// The record of a scheduler. None if it is not in the list. Key ranges and jobs have none, because tikv/pd has other forms.
+/// The record of a scheduler. None if it is not in the list. Key ranges and jobs have none, because tikv/pd
+/// has other forms.
 fn record(entries: &[SchedulerEntry], scheduler: SchedulerName) -> Option<String> {
     entries.iter().find(|entry| entry.kind == scheduler.kind())?;
     match scheduler {

@@ -1,5 +1,5 @@
-//! Settings of `scatter-range-scheduler`: key ranges with names. Each has its own entry in the list of schedulers, as in
-//! tikv/pd.
+//! Settings of `scatter-range-scheduler`: key ranges with names. Each has its own entry in the list of
+//! schedulers, as in tikv/pd.
 
 use scheduler::{KeyRange, SchedulerName};
 use serde::{Deserialize, Serialize};
@@ -19,8 +19,8 @@ pub struct ScatterRange {
 }
 
 impl ScatterRange {
-    /// All ranges in the list of schedulers. An entry has them as JSON, or as text in `args`, as in tikv/pd: start key, end
-    /// key and name.
+    /// All ranges in the list of schedulers. An entry has them as JSON, or as text in `args`, as in tikv/pd:
+    /// start key, end key and name.
     pub fn read(entries: &[SchedulerEntry]) -> Result<Vec<Self>, String> {
         let kind = SchedulerName::ScatterRange.kind();
         let read = |entry: &SchedulerEntry| {

@@ -1,5 +1,5 @@
-//! The settings of each scheduler, one row per setting. A row has the name, the default, the accepted values and the effect
-//! on the planner, which also supplies the defaults of the settings that it uses.
+//! The settings of each scheduler, one row per setting. A row has the name, the default, the accepted values
+//! and the effect on the planner, which also supplies the defaults of the settings that it uses.
 
 use scheduler::{LoadKind, LoadMeasure, SchedulerName, SchedulerSettings, StoreId};
 use serde_json::{Map, Value, json};
@@ -140,7 +140,8 @@ fn balance_hot_region(defaults: &SchedulerSettings) -> Vec<Row> {
             .sets(|s, v| s.hot_balance.source_tolerance_per_mille = thousandths(v)),
         row("dst-tolerance-ratio", ratio(balance.target_tolerance_per_mille), accept::number)
             .sets(|s, v| s.hot_balance.target_tolerance_per_mille = thousandths(v)),
-        // These three defaults are tikv/pd's. The planner never gets them, so by default all measures count alike.
+        // These three defaults are tikv/pd's. The planner never gets them, so by default all measures count
+        // alike.
         row("write-leader-priorities", ["key", "byte"], accept::measures)
             .sets(|s, v| s.hot_balance.write_leader_priorities = measures_in(v).unwrap_or_default()),
         row("write-peer-priorities", ["byte", "key"], accept::measures)

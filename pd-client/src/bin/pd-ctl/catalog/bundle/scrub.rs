@@ -59,7 +59,8 @@ fn shows_keys(name: &str, value: &Value) -> bool {
         || name == "text" && value.as_str().is_some_and(|text| text.starts_with("scheduler_config/"))
 }
 
-/// Calls `look` for each value with the name of its field. The planner's dump is a list of texts that are JSON themselves.
+/// Calls `look` for each value with the name of its field. The planner's dump is a list of texts that are
+/// JSON themselves.
 fn visit(name: &str, value: &mut Value, look: &mut impl FnMut(&str, &mut Value)) {
     look(name, value);
     match value {

@@ -1,8 +1,8 @@
 //! Reads the files with placement rules and rule bundles that users write.
 //!
-//! An unknown field is an error here, although the server skips it, because a rule with a misspelled `start_key` or
-//! `label_constraints` would cover all keys or all stores. Fields are sent in their usual spelling, which servers of
-//! every version understand.
+//! An unknown field is an error here, although the server skips it, because a rule with a misspelled
+//! `start_key` or `label_constraints` would cover all keys or all stores. Fields are sent in their usual
+//! spelling, which servers of every version understand.
 
 use api::json;
 use serde::de::DeserializeOwned;
@@ -106,7 +106,8 @@ impl Content {
     }
 }
 
-/// Reads a list of rules and returns the batch that sets them. As in tikv/pd, a rule without a count is deleted.
+/// Reads a list of rules and returns the batch that sets them. As in tikv/pd, a rule without a count is
+/// deleted.
 pub fn batch(file: &str) -> Result<Value, Failure> {
     let mut rules: Vec<Rule> = read(file, Content::Rules)?;
     for (index, rule) in rules.iter_mut().enumerate() {

@@ -1,4 +1,5 @@
-//! Combines the data of all stores, and creates the records with which a new PD group continues their cluster.
+//! Combines the data of all stores, and creates the records with which a new PD group continues their
+//! cluster.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,25 +11,25 @@ use serde_json::json;
 
 use super::store::{HeldRegion, StoreFacts};
 
-/// Every TiKV that answers the calls of `store.rs` has at least this version. No call returns the real one, and stores
-/// report it when they restart. A version that is too high would keep them out.
+/// Every TiKV that responds to the calls of `store.rs` has at least this version. No call returns the real
+/// one, and stores report it when they restart. A version that is too high would keep them out.
 const VERSION_MIN: &str = "5.0.0";
-/// Timestamps count as ahead of the clock beyond this difference, in ms. A smaller one is normal between the clocks of
-/// two machines.
+/// Timestamps count as ahead of the clock beyond this difference, in ms. A smaller one is normal between the
+/// clocks of two machines.
 const AHEAD_MIN_MS: u64 = 5_000;
-/// Time that the new group skips if the stores' timestamps are ahead of the clock, in ms. Only in that case could the
-/// new group repeat timestamps of the old one.
+/// Time that the new group skips if the stores' timestamps are ahead of the clock, in ms. Only in that case
+/// could the new group repeat timestamps of the old one.
 const SKIPPED_MS: u64 = 60 * 60 * 1_000;
-/// No cluster counts up to this ID: it takes 1,000 IDs per second for 35 years. A group that was restored before has higher
-/// IDs, but the server derives those from the clock, and so continues above them.
+/// No cluster counts up to this ID: it takes 1,000 IDs per second for 35 years. A group that was restored
+/// before has higher IDs, but the server derives those from the clock, and so continues above them.
 pub const LAST_ID_MAX: u64 = 1 << 40;
 
-/// The combined data of all stores that answered.
+/// The combined data of all stores that responded.
 #[derive(Debug, Default)]
 pub struct ClusterFacts {
     pub id: u64,
-    /// The stores that answered, by their IDs.
-    pub stores: BTreeMap<u64, AnsweringStore>,
+    /// The stores that responded, by their IDs.
+    pub stores: BTreeMap<u64, RespondingStore>,
     /// The highest ID of a store, Region or peer.
     pub last_id: u64,
     /// The highest timestamp that a store has stored or seen. 0 if there is none.
@@ -37,7 +38,7 @@ pub struct ClusterFacts {
 }
 
 #[derive(Debug)]
-pub struct AnsweringStore {
+pub struct RespondingStore {
     pub address: String,
     pub regions: usize,
 }
@@ -68,7 +69,7 @@ impl ClusterFacts {
         self.newest_timestamp = self.newest_timestamp.max(newest_timestamp);
         let present = regions.iter().filter(|held| !held.is_removed).count();
         regions.into_iter().for_each(|held| self.add_region(held));
-        self.stores.insert(id, AnsweringStore { address, regions: present });
+        self.stores.insert(id, RespondingStore { address, regions: present });
         Ok(())
     }
 
@@ -91,7 +92,7 @@ impl ClusterFacts {
         self.regions.len()
     }
 
-    /// The stores that have replicas and did not answer, with the number of Regions that they have.
+    /// The stores that have replicas and did not respond, with the number of Regions that they have.
     pub fn missing(&self) -> BTreeMap<u64, u64> {
         let mut missing = BTreeMap::new();
         let peers = self.regions.values().flat_map(|region| &region.peers);
@@ -143,7 +144,8 @@ impl ClusterFacts {
     /// The time above which the new group gives out timestamps, in ns since 1970.
     fn bound_ns(&self, now_ms: u64) -> u64 {
         let skipped_ms = self.ahead_ms(now_ms).map_or(0, |_| SKIPPED_MS);
-        // Adds 1 ms for the logical timestamps within the newest millisecond, and 1 ms because metrics are rounded.
+        // Adds 1 ms for the logical timestamps within the newest millisecond, and 1 ms because metrics are
+        // rounded.
         (self.newest_ms() + 2 + skipped_ms).saturating_mul(1_000_000)
     }
 }
@@ -158,7 +160,7 @@ pub fn records_without_stores(cluster_id: u64) -> BTreeMap<String, Vec<u8>> {
     ])
 }
 
-/// The record of a store that has just answered.
+/// The record of a store that has just responded.
 fn store_record(id: u64, address: &str, now_ms: u64) -> metapb::Store {
     metapb::Store {
         id,

@@ -1,5 +1,5 @@
-//! `recover`: writes a snapshot from the data of the stores, for a cluster whose PD has lost its disks and has no
-//! snapshot. `pd-ctl snapshot restore` starts a new group from it.
+//! `recover`: writes a snapshot from the data of the stores, for a cluster whose PD has lost its disks and
+//! has no snapshot. `pd-ctl snapshot restore` starts a new group from it.
 
 mod cluster;
 mod store;
@@ -13,12 +13,12 @@ use futures::{StreamExt, stream};
 use serde_json::json;
 use tls::Tls;
 
-use self::cluster::{AnsweringStore, ClusterFacts, LAST_ID_MAX, records_without_stores};
+use self::cluster::{ClusterFacts, LAST_ID_MAX, RespondingStore, records_without_stores};
 use super::draft::{Draft, failed, refuse_existing};
 use super::number;
-use crate::answer::Answer;
 use crate::client;
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::units;
 
@@ -49,7 +49,7 @@ pub fn command() -> Command {
     ))
 }
 
-async fn recover(tls: Tls, args: Args) -> Result<Answer, Failure> {
+async fn recover(tls: Tls, args: Args) -> Result<CommandOutput, Failure> {
     let [path] = args.exactly()?;
     let path = Path::new(path);
     refuse_existing(path)?;
@@ -69,7 +69,7 @@ async fn from_stores(
     tls: &Tls,
     addresses: Vec<String>,
     without: &BTreeSet<u64>,
-) -> Result<Answer, Failure> {
+) -> Result<CommandOutput, Failure> {
     let cluster = ask_all(tls, addresses).await?;
     let missing = cluster.missing();
     refuse_forgotten(&missing, without)?;
@@ -89,11 +89,11 @@ async fn from_stores(
         "last_id": cluster.last_id,
         "newest_timestamp_ms": cluster.newest_ms(),
     });
-    Ok(Answer::with_json(text(path, &cluster, &missing, now_ms), data.to_string()))
+    Ok(CommandOutput::with_json(text(path, &cluster, &missing, now_ms), data.to_string()))
 }
 
-/// For stores that were restarted: they answer nothing until they find a PD of their cluster.
-fn from_id(path: &Path, cluster_id: u64) -> Result<Answer, Failure> {
+/// For stores that were restarted: they do not respond until they find a PD of their cluster.
+fn from_id(path: &Path, cluster_id: u64) -> Result<CommandOutput, Failure> {
     if cluster_id == 0 {
         return Err(Failure::typed("0 is not a valid cluster ID\n")
             .advise("you can find the cluster ID in the log of any store"));
@@ -107,7 +107,7 @@ fn from_id(path: &Path, cluster_id: u64) -> Result<Answer, Failure> {
     let note =
         "stores that are waiting for PD register again automatically; restart any that do not".to_owned();
     let data = json!({ "cluster_id": cluster_id.to_string(), "last_id": LAST_ID_MAX });
-    Ok(Answer::with_json(words + &ending(path, &[note]), data.to_string()))
+    Ok(CommandOutput::with_json(words + &ending(path, &[note]), data.to_string()))
 }
 
 /// Reads the addresses of the stores. They become the addresses in PD's records, so each needs its port.
@@ -132,13 +132,13 @@ fn ids(list: &str) -> Result<BTreeSet<u64>, Failure> {
     list.split(',').map(str::trim).filter(|id| !id.is_empty()).map(number).collect()
 }
 
-/// Asks all stores. Fails if one does not answer, or if they do not belong together.
+/// Asks all stores. Fails if one does not respond, or if they do not belong together.
 async fn ask_all(tls: &Tls, addresses: Vec<String>) -> Result<ClusterFacts, Failure> {
     let mut cluster = ClusterFacts::default();
     let mut problems: Vec<String> = Vec::new();
     let mut asked = stream::iter(addresses).map(|address| store::ask(tls, address)).buffered(STORES_AT_ONCE);
-    while let Some(answer) = asked.next().await {
-        problems.extend(answer.and_then(|facts| cluster.add(facts)).err());
+    while let Some(response) = asked.next().await {
+        problems.extend(response.and_then(|facts| cluster.add(facts)).err());
     }
     if problems.is_empty() && cluster.regions() == 0 {
         problems.push("these stores have no Region".to_owned());
@@ -170,8 +170,8 @@ fn refuse_forgotten(missing: &BTreeMap<u64, u64>, without: &BTreeSet<u64>) -> Re
 /// Writes the file. Its form is that of `pd-ctl snapshot save`.
 fn write(path: &Path, cluster_id: u64, records: BTreeMap<String, Vec<u8>>) -> Result<(), Failure> {
     let wrong = |error: io::Error| failed(path, &error);
-    // The last revision of the old group is unknown. It is lower than the time in ms since 1970, unless there were
-    // 1,000 changes per second.
+    // The last revision of the old group is unknown. It is lower than the time in ms since 1970, unless there
+    // were 1,000 changes per second.
     let mut encoder = SnapshotEncoder::new(SnapshotHead { cluster_id, revision: units::now_ms() });
     for (key, value) in records {
         encoder.add(key.as_bytes(), &value).map_err(wrong)?;
@@ -184,7 +184,7 @@ fn write(path: &Path, cluster_id: u64, records: BTreeMap<String, Vec<u8>>) -> Re
 
 fn text(path: &Path, cluster: &ClusterFacts, missing: &BTreeMap<u64, u64>, now_ms: u64) -> String {
     let mut text = format!("{} has what the stores know of cluster {}:\n", path.display(), cluster.id);
-    for (id, AnsweringStore { address, regions }) in &cluster.stores {
+    for (id, RespondingStore { address, regions }) in &cluster.stores {
         text.push_str(&format!("  store {id} at {address}, {regions} Regions\n"));
     }
     text.push_str(&format!("  highest ID {}\n", cluster.last_id));
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_an_answer_nothing_is_written() {
+    async fn without_a_response_nothing_is_written() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("recovered");
         let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();

@@ -1,5 +1,5 @@
-//! Reads the IDs, Regions and highest timestamp of one store, over the service `debugpb.Debug`. TiKV serves it on its
-//! address for clients, also while there is no PD.
+//! Reads the IDs, Regions and highest timestamp of one store, over the service `debugpb.Debug`. TiKV serves
+//! it on its address for clients, also while there is no PD.
 
 use std::error::Error;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use tonic::{Code, Response, Status};
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Longest wait for a response. TiKV handles these calls one after another, each within milliseconds.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_MAX: Duration = Duration::from_secs(30);
 /// Most bytes of a response. The metrics of a TiKV have some MiB.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Most Regions that one store is asked about at the same time.
 const REGIONS_AT_ONCE: usize = 32;
-/// The property with the highest timestamp in the data of a Region. It ignores data that is only in memory and in the
-/// log.
+/// The property with the highest timestamp in the data of a Region. It ignores data that is only in memory
+/// and in the log.
 const NEWEST_STORED: &str = "mvcc.max_ts";
 /// The metric with the highest timestamp that clients have sent. Older versions of TiKV do not have it.
 const NEWEST_SEEN: &str = "tikv_concurrency_manager_max_ts ";
@@ -52,7 +52,7 @@ pub struct HeldRegion {
 /// Asks the store at this address. The error names the address.
 pub async fn ask(tls: &Tls, address: String) -> Result<StoreFacts, String> {
     let channel = connect(tls, &address).await.map_err(|why| format!("{address}: {why}"))?;
-    let client = DebugClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+    let client = DebugClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
     match read(client, &address).await {
         Ok(facts) if facts.cluster_id == 0 || facts.id == 0 => {
             Err(format!("{address}: the store does not know its own ID"))
@@ -77,10 +77,10 @@ fn cause(error: &tonic::transport::Error) -> String {
 }
 
 async fn read(mut client: DebugClient<Channel>, address: &str) -> Result<StoreFacts, Status> {
-    let cluster = answer(client.get_cluster_info(GetClusterInfoRequest::default())).await?;
-    let store = answer(client.get_store_info(GetStoreInfoRequest::default())).await?;
-    let metrics = answer(client.get_metrics(GetMetricsRequest::default())).await?;
-    let ids = answer(client.get_all_regions_in_store(GetAllRegionsInStoreRequest::default())).await?.regions;
+    let cluster = respond(client.get_cluster_info(GetClusterInfoRequest::default())).await?;
+    let store = respond(client.get_store_info(GetStoreInfoRequest::default())).await?;
+    let metrics = respond(client.get_metrics(GetMetricsRequest::default())).await?;
+    let ids = respond(client.get_all_regions_in_store(GetAllRegionsInStoreRequest::default())).await?.regions;
     let mut newest_timestamp = newest_seen(&metrics.prometheus);
     let mut regions = Vec::with_capacity(ids.len());
     let mut asked = stream::iter(ids).map(|id| region(client.clone(), id)).buffer_unordered(REGIONS_AT_ONCE);
@@ -94,12 +94,13 @@ async fn read(mut client: DebugClient<Channel>, address: &str) -> Result<StoreFa
     Ok(StoreFacts { address: address.to_owned(), cluster_id, id, newest_timestamp, regions })
 }
 
-/// Asks about one Region. Returns it with the highest timestamp in its data, or `None` if it is gone meanwhile.
+/// Asks about one Region. Returns it with the highest timestamp in its data, or `None` if it is gone
+/// meanwhile.
 async fn region(
     mut client: DebugClient<Channel>,
     region_id: u64,
 ) -> Result<Option<(HeldRegion, u64)>, Status> {
-    let info = unless_gone(answer(client.region_info(RegionInfoRequest { region_id })).await)?;
+    let info = unless_gone(respond(client.region_info(RegionInfoRequest { region_id })).await)?;
     let Some(local) = info.and_then(|info| info.region_local_state) else { return Ok(None) };
     let is_removed = local.state() == PeerState::Tombstone;
     let Some(region) = local.region else { return Ok(None) };
@@ -107,18 +108,18 @@ async fn region(
     // TiKV panics if it is asked for the properties of a Region without peers, which is not initialized yet.
     if !is_removed && !region.peers.is_empty() {
         let asked = client.get_region_properties(GetRegionPropertiesRequest { region_id });
-        newest = newest_in(answer(asked).await)?;
+        newest = newest_in(respond(asked).await)?;
     }
     Ok(Some((HeldRegion { region, is_removed }, newest)))
 }
 
-async fn answer<T>(asked: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    let late = || Status::deadline_exceeded(format!("no response for {} s", ANSWER_MAX.as_secs()));
-    timeout(ANSWER_MAX, asked).await.map_err(|_| late())?.map(Response::into_inner)
+async fn respond<T>(asked: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
+    let late = || Status::deadline_exceeded(format!("no response for {} s", RESPONSE_MAX.as_secs()));
+    timeout(RESPONSE_MAX, asked).await.map_err(|_| late())?.map(Response::into_inner)
 }
 
-fn unless_gone<T>(answer: Result<T, Status>) -> Result<Option<T>, Status> {
-    match answer {
+fn unless_gone<T>(response: Result<T, Status>) -> Result<Option<T>, Status> {
+    match response {
         Ok(found) => Ok(Some(found)),
         Err(status) if status.code() == Code::NotFound => Ok(None),
         Err(status) => Err(status),

@@ -16,7 +16,8 @@ pub fn lacks(name: &str, failure: &Failure) -> bool {
         && texts.iter().any(|text| failure.words.contains(text))
 }
 
-/// Such a leader takes the stores out of all holds, so this sends the request only if that ends no more than `by` means to.
+/// Such a leader takes the stores out of all holds, so this sends the request only if that ends no more than
+/// `by` means to.
 pub async fn end_hold(session: &Session, selector: &str, by: &str) -> Result<HoldList, Failure> {
     let stores = stop_check(session, selector, "").await?.1.stores;
     let (_, HoldList { mut holds, .. }) = why::read(session, HOLDS.to_owned()).await?;
@@ -37,5 +38,5 @@ pub async fn end_hold(session: &Session, selector: &str, by: &str) -> Result<Hol
         return Err(Failure::local(units::plain(&words) + "\n").advise(advice));
     }
     let request = ApiRequest::delete(format!("{HOLDS}?stores={}", escaped(selector)));
-    Ok(why::read_answer(session, &request.show(Show::Body)).await?.1)
+    Ok(why::read_response(session, &request.show(Show::Body)).await?.1)
 }

@@ -7,14 +7,15 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::answer::Form;
 use crate::client::Http;
+use crate::command_output::Form;
 
-/// The start of the expected request, and the response. With status 0, the leader closes the connection instead.
+/// The start of the expected request, and the response. With status 0, the leader closes the connection
+/// instead.
 type Step = (&'static str, u16, Value);
 
 /// Runs a command for `stores` with one flag, and returns its output and its advice.
-async fn run<F: Future<Output = Result<Answer, Failure>>>(
+async fn run<F: Future<Output = Result<CommandOutput, Failure>>>(
     command: impl FnOnce(Session, Args) -> F,
     stores: &str,
     flag: (&str, &str),
@@ -48,7 +49,7 @@ async fn run<F: Future<Output = Result<Answer, Failure>>>(
         && seen.iter().zip(expected).all(|(seen, start)| seen.starts_with(start));
     assert!(is_followed, "{seen:?} led to {result:?}");
     match result {
-        Ok(answer) => (answer.code, answer.text),
+        Ok(reply) => (reply.code, reply.text),
         Err(failure) => (failure.code, failure.words + &failure.advice.unwrap_or_default()),
     }
 }

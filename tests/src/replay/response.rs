@@ -1,5 +1,5 @@
-//! Parses answers of the HTTP API and `pd-ctl`, which are JSON in several layouts or plain text. Values are compared
-//! after masking. The layout (indentation and final newline) must be equal.
+//! Parses responses of the HTTP API and `pd-ctl`, which are JSON in several layouts or plain text. Values are
+//! compared after masking. The layout (indentation and final newline) must be equal.
 
 use serde_json::Value;
 use serde_json::ser::{PrettyFormatter, Serializer};
@@ -23,7 +23,7 @@ pub enum Form {
 
 /// A parsed response.
 #[derive(Debug, Clone, PartialEq)]
-pub struct RecordedAnswer {
+pub struct RecordedResponse {
     pub form: Form,
     /// Whether the text ends with a newline.
     pub newline: bool,
@@ -65,45 +65,45 @@ impl ServerNames {
     }
 }
 
-impl RecordedAnswer {
+impl RecordedResponse {
     /// Wraps a value with the layout of compact JSON.
     #[must_use]
-    pub fn value(value: Value) -> RecordedAnswer {
-        RecordedAnswer { form: Form::Compact, newline: false, value }
+    pub fn value(value: Value) -> RecordedResponse {
+        RecordedResponse { form: Form::Compact, newline: false, value }
     }
 
     /// Parses a text.
     #[must_use]
-    pub fn read(text: &str) -> RecordedAnswer {
+    pub fn read(text: &str) -> RecordedResponse {
         let newline = text.ends_with('\n');
         let body = text.strip_suffix('\n').unwrap_or(text);
         let Ok(value) = serde_json::from_str::<Value>(body) else {
-            return RecordedAnswer { form: Form::Words, newline, value: Value::from(body) };
+            return RecordedResponse { form: Form::Words, newline, value: Value::from(body) };
         };
         let forms = [Form::Compact, Form::Indented(2), Form::Indented(4)];
-        // Bare numbers and strings look the same in all layouts. Only the indentation is compared here, since languages
-        // format numbers differently.
+        // Bare numbers and strings look the same in all layouts. Only the indentation is compared here, since
+        // languages format numbers differently.
         let blanks = |text: &str| text.lines().map(|l| l.len() - l.trim_start().len()).collect::<Vec<_>>();
         let form = forms.into_iter().find(|form| {
             let written = write(&value, *form);
             blanks(&written) == blanks(body) && (*form != Form::Compact || !has_outer_blank(body))
         });
         match form {
-            Some(form) => RecordedAnswer { form, newline, value },
-            None => RecordedAnswer { form: Form::Words, newline, value: Value::from(body) },
+            Some(form) => RecordedResponse { form, newline, value },
+            None => RecordedResponse { form: Form::Words, newline, value: Value::from(body) },
         }
     }
 
     /// Shifts all IDs of stores, Regions and peers.
     #[must_use]
-    pub fn raised(mut self, raise: Raise) -> RecordedAnswer {
+    pub fn raised(mut self, raise: Raise) -> RecordedResponse {
         raise_value(raise, None, &mut self.value);
         self
     }
 
     /// Masks times, random IDs and the server's own addresses, and sorts the lists in `unordered`.
     #[must_use]
-    pub fn masked(mut self, names: &ServerNames, unordered: Unordered) -> RecordedAnswer {
+    pub fn masked(mut self, names: &ServerNames, unordered: Unordered) -> RecordedResponse {
         mask_value(names, None, &mut self.value);
         sort(unordered, &[], &mut self.value);
         self
@@ -124,7 +124,7 @@ impl RecordedAnswer {
 
     /// Reduces the response to field names and types.
     #[must_use]
-    pub fn shape(mut self) -> RecordedAnswer {
+    pub fn shape(mut self) -> RecordedResponse {
         shape_value(&mut self.value);
         self
     }
@@ -132,7 +132,7 @@ impl RecordedAnswer {
 
 /// Describes each difference of two responses in one line.
 #[must_use]
-pub fn differences(recorded: &RecordedAnswer, ours: &RecordedAnswer) -> Vec<String> {
+pub fn differences(recorded: &RecordedResponse, ours: &RecordedResponse) -> Vec<String> {
     let mut found = Vec::new();
     if (recorded.form, recorded.newline) != (ours.form, ours.newline) {
         found.push(format!(
@@ -325,8 +325,8 @@ fn sort_key(item: &Value) -> (u64, String) {
     (id, item.to_string())
 }
 
-/// Masks points in time (`2026-11-23 20:30:43.7 +0000 UTC m=+28.3` and RFC 3339), durations after `duration:`, and the
-/// IDs that PD gives to new peers.
+/// Masks points in time (`2026-11-23 20:30:43.7 +0000 UTC m=+28.3` and RFC 3339), durations after
+/// `duration:`, and the IDs that PD gives to new peers.
 pub(super) fn times_masked(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -389,7 +389,7 @@ fn shape_value(value: &mut Value) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Form, RecordedAnswer, ServerNames, differences, times_masked};
+    use super::{Form, RecordedResponse, ServerNames, differences, times_masked};
     use crate::replay::ids::Raise;
     use crate::replay::order::Unordered;
 
@@ -403,15 +403,15 @@ mod tests {
             ("\"done\"\n", Form::Compact, true),
             ("", Form::Words, false),
         ] {
-            let answer = RecordedAnswer::read(text);
-            assert_eq!((answer.form, answer.newline), (form, newline), "{text}");
-            assert_eq!(answer.text(), text);
+            let response = RecordedResponse::read(text);
+            assert_eq!((response.form, response.newline), (form, newline), "{text}");
+            assert_eq!(response.text(), text);
         }
     }
 
     #[test]
     fn another_form_order_or_value_is_a_difference() {
-        let recorded = RecordedAnswer::read("{\n  \"a\": 1,\n  \"b\": \"x\"\n}\n");
+        let recorded = RecordedResponse::read("{\n  \"a\": 1,\n  \"b\": \"x\"\n}\n");
         assert!(differences(&recorded, &recorded.clone()).is_empty());
         for ours in [
             "{\"a\":1,\"b\":\"x\"}\n",
@@ -421,7 +421,7 @@ mod tests {
             "{\n  \"a\": 1\n}\n",
             "{\n  \"a\": \"1\",\n  \"b\": \"x\"\n}\n",
         ] {
-            assert!(!differences(&recorded, &RecordedAnswer::read(ours)).is_empty(), "{ours}");
+            assert!(!differences(&recorded, &RecordedResponse::read(ours)).is_empty(), "{ours}");
         }
     }
 
@@ -430,7 +430,7 @@ mod tests {
         let text =
             "{\"id\":7,\"count\":7,\"store_leader_count\":{\"1\":2},\"text\":\"remove peer on store 6\"}";
         let raised = "{\"id\":1007,\"count\":7,\"store_leader_count\":{\"1001\":2},\"text\":\"remove peer on store 1006\"}";
-        assert_eq!(RecordedAnswer::read(text).raised(Raise(1000)).text(), raised);
+        assert_eq!(RecordedResponse::read(text).raised(Raise(1000)).text(), raised);
     }
 
     #[test]
@@ -438,7 +438,7 @@ mod tests {
         let names = ServerNames::new(77_777_777, "127.0.0.1:2379", "127.0.0.1:2380");
         let text = "{\"id\":77777777,\"url\":\"http://127.0.0.1:2379\",\"at\":\"2026-11-23T20:30:38.6Z\"}";
         let masked = "{\"id\":\"<cluster>\",\"url\":\"http://<client address>\",\"at\":\"<any>\"}";
-        assert_eq!(RecordedAnswer::read(text).masked(&names, Unordered::http("")).text(), masked);
+        assert_eq!(RecordedResponse::read(text).masked(&names, Unordered::http("")).text(), masked);
         assert_eq!(
             times_masked("createAt:2026-11-23 20:30:43.7 +0000 UTC m=+28.32, duration:2.0ms)"),
             "createAt:<any>, duration:<any>)"

@@ -1,4 +1,5 @@
-//! The names in a directory of the simulated disk: the synced names, and the changes that a power cut may lose.
+//! The names in a directory of the simulated disk: the synced names, and the changes that a power cut may
+//! lose.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
@@ -7,11 +8,11 @@ use rand::Rng;
 
 use super::{Fate, Inode};
 
-pub type FolderNames = BTreeMap<OsString, Inode>;
+pub type DirectoryNames = BTreeMap<OsString, Inode>;
 
 #[derive(Debug, Default)]
-pub struct Folder {
-    synced: FolderNames,
+pub struct Directory {
+    synced: DirectoryNames,
     /// Changes since the last sync, in order.
     unsynced: VecDeque<NameChange>,
     /// Number of synced changes.
@@ -27,7 +28,7 @@ pub enum NameChange {
     Rename(OsString, OsString),
 }
 
-impl Folder {
+impl Directory {
     /// Adds an unsynced change.
     pub fn change(&mut self, change: NameChange) {
         self.unsynced.push_back(change);
@@ -48,9 +49,9 @@ impl Folder {
         }
     }
 
-    /// Returns the names after a power cut. Names go through the journal of the file system in order, so the directory
-    /// looks as it did after one of its changes.
-    pub fn after_cut(&self, fate: &mut Fate) -> FolderNames {
+    /// Returns the names after a power cut. Names go through the journal of the file system in order, so the
+    /// directory looks as it did after one of its changes.
+    pub fn after_cut(&self, fate: &mut Fate) -> DirectoryNames {
         let survivors = match fate {
             Fate::Lost => 0,
             Fate::Kept => self.unsynced.len(),
@@ -63,7 +64,7 @@ impl Folder {
 }
 
 impl NameChange {
-    pub fn apply(&self, names: &mut FolderNames) {
+    pub fn apply(&self, names: &mut DirectoryNames) {
         match self {
             NameChange::Add(name, inode) => {
                 names.insert(name.clone(), *inode);
@@ -88,19 +89,19 @@ mod tests {
 
     #[test]
     fn names_survive_in_their_order() {
-        let mut folder = Folder::default();
-        folder.change(NameChange::Add("a".into(), 1));
-        folder.sync(1);
-        folder.change(NameChange::Add("b".into(), 2));
-        folder.change(NameChange::Rename("b".into(), "a".into()));
-        folder.change(NameChange::Remove("a".into()));
+        let mut directory = Directory::default();
+        directory.change(NameChange::Add("a".into(), 1));
+        directory.sync(1);
+        directory.change(NameChange::Add("b".into(), 2));
+        directory.change(NameChange::Rename("b".into(), "a".into()));
+        directory.change(NameChange::Remove("a".into()));
         let outcome = |seed| {
-            let names = folder.after_cut(&mut Fate::random(seed));
+            let names = directory.after_cut(&mut Fate::random(seed));
             names.into_iter().map(|(name, inode)| format!("{}{inode}", name.display())).collect::<String>()
         };
         let found: BTreeSet<String> = (0..100).map(outcome).collect();
         assert_eq!(found, ["a1", "a1b2", "a2", ""].map(str::to_string).into());
-        assert_eq!(folder.after_cut(&mut Fate::Lost).len(), 1);
-        assert_eq!(folder.after_cut(&mut Fate::Kept).len(), 0);
+        assert_eq!(directory.after_cut(&mut Fate::Lost).len(), 1);
+        assert_eq!(directory.after_cut(&mut Fate::Kept).len(), 0);
     }
 }

@@ -28,7 +28,7 @@ pub fn checks(members: &MemberPart) -> impl Iterator<Item = Check> {
 
     let (names, summary) = problems(members, |it| if it.encrypts { "" } else { "in plain text" }, " ");
     let summary = format!("other members encrypt their data, but it is stored on {summary}");
-    let next = "give all members the same [security.encryption], and restart one at a time";
+    let next = "give all members the same encryption settings, and restart one at a time";
     let plain = of_members(Code::EncryptionPartial, summary, names, next)
         .filter(|_| members.installations.values().any(|it| it.encrypts));
     [file, stray, backups, plain].into_iter().flatten()

@@ -1,7 +1,6 @@
 //! The log level of this process, numbers that tools raise when they restore a backup, and the undo of a
 //! wrong heartbeat.
 
-use axum::extract::Path;
 use bytes::Bytes;
 use http::StatusCode;
 use pd_front::Need::{Admin, Operate};
@@ -16,6 +15,7 @@ use serde_json::{Map, Value};
 use tracing::info;
 
 use crate::HttpResult;
+use crate::codec::path::Path;
 use crate::codec::{json, json_body, query};
 use crate::routing::{Route, Session, not_leader, not_written};
 

@@ -8,6 +8,7 @@ mod layers;
 mod metrics;
 mod simulate;
 mod test_files;
+mod width;
 
 use std::path::Path;
 

@@ -50,6 +50,14 @@ impl Sql {
         rows.iter().map(|row| Ok(row.get_opt(name).with_context(|| format!("no column {name}"))??)).collect()
     }
 
+    /// Creates the resource group `tenant`. Returns false if TiDB has none, as before v6.6.
+    pub async fn create_tenant(self) -> Result<bool> {
+        if self.rows::<Row>("SHOW VARIABLES LIKE 'tidb_enable_resource_control'").await?.is_empty() {
+            return Ok(false);
+        }
+        self.run("CREATE RESOURCE GROUP tenant RU_PER_SEC = 100").await.map(|()| true)
+    }
+
     /// Returns a current timestamp from PD.
     pub async fn timestamp(self) -> Result<u64> {
         self.one("BEGIN; SELECT @@tidb_current_ts").await

@@ -85,7 +85,8 @@ async fn our_pd_adopts_a_running_tikv_pd() -> Result<()> {
     let mut options = Scenario::options(3, 3)?;
     options.tikv_pd = true;
     let mut scenario = Scenario::start_with(options).await?;
-    let statements = "CREATE RESOURCE GROUP tenant RU_PER_SEC = 100; CREATE PLACEMENT POLICY three FOLLOWERS = 2; \
+    let group = if scenario.sql().create_tenant().await? { "tenant" } else { "default" };
+    let statements = "CREATE PLACEMENT POLICY three FOLLOWERS = 2; \
                       ALTER TABLE accounts PLACEMENT POLICY = three; ALTER TABLE accounts ATTRIBUTES = 'merge_option=deny'";
     scenario.sql().run(statements).await?;
     scenario.pd.run("config set leader-schedule-limit 7").await?;
@@ -110,7 +111,7 @@ async fn our_pd_adopts_a_running_tikv_pd() -> Result<()> {
         ("pd/api/v1/config/rules", "TiDB_DDL_"),
         ("pd/api/v1/config/region-label/rules", "merge_option"),
         ("pd/api/v1/schedulers", "evict-leader-scheduler"),
-        ("resource-manager/api/v1/config/groups", "tenant"),
+        ("resource-manager/api/v1/config/groups", group),
     ] {
         let found = http::get_json(&format!("{new}/{path}")).await?.to_string();
         ensure!(found.contains(text), "{path} lacks {text}: {found}");

@@ -18,8 +18,9 @@ async fn tikv_and_tidb_work_with_tls_and_the_documented_roles() -> Result<()> {
     use_tls(&mut options, directory.path(), roles)?;
 
     let mut scenario = Scenario::start_with(options).await?;
+    scenario.sql().create_tenant().await?;
     let statements = "CREATE PLACEMENT POLICY three FOLLOWERS = 2; ALTER TABLE accounts PLACEMENT POLICY = three; \
-                      ALTER TABLE accounts ATTRIBUTES = 'merge_option=deny'; CREATE RESOURCE GROUP tenant RU_PER_SEC = 100; \
+                      ALTER TABLE accounts ATTRIBUTES = 'merge_option=deny'; \
                       SELECT * FROM information_schema.tikv_store_status";
     scenario.sql().run(statements).await?;
     scenario.fail_over().await?;

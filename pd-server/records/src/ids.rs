@@ -119,11 +119,10 @@ impl Ids {
         Ok(done?)
     }
 
-    /// If this ID was never allocated, returns the last reserved ID that is safe from now on. An ID that is
-    /// too high to be ever reached needs none.
+    /// If this ID was never allocated, returns the last reserved ID that is safe from now on.
     pub async fn safe_above(&self, term: Term, used: u64) -> Result<Option<u64>, IdError> {
         let window = self.window(term).await?;
-        Ok(Some(used.saturating_add(UNKNOWN_MARGIN)).filter(|to| used > window.last && *to <= RAISED_MAX))
+        Ok((used > window.last).then(|| used.saturating_add(UNKNOWN_MARGIN)))
     }
 
     /// Locks the window of this term.

@@ -128,7 +128,7 @@ async fn any_member_responds_as_an_etcd() {
         let key = "/pd/cluster_id".into();
         let asked = RangeRequest { key, revision: header.revision, ..Default::default() };
         // A follower forwards the read while it lags, or has not heard from its leader lately.
-        let responses_itself = async {
+        let responds_itself = async {
             loop {
                 let response = range(&mut kv, asked.clone()).await.unwrap();
                 assert_eq!(response.count, 1);
@@ -137,7 +137,7 @@ async fn any_member_responds_as_an_etcd() {
                 }
             }
         };
-        timeout(TIMEOUT, responses_itself).await.expect("the member responds itself");
+        timeout(TIMEOUT, responds_itself).await.expect("the member responds itself");
     }
     ids.sort_unstable();
     ids.dedup();

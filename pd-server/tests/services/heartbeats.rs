@@ -445,9 +445,12 @@ async fn ids_continue_above_those_that_stores_report() {
         }
     };
     let heartbeats = Heartbeats::open(&mut pd).await;
-    let high = region(1 << 32, "", "", 3);
+    let (absurd, high) = (region(1 << 58, "", "b", 3), region(1 << 32, "b", "", 3));
+    heartbeats.send(&absurd).await;
     heartbeats.send(&high).await;
     continues_above(&mut pd, high.peers[0].id).await;
     pd.put_store(store(1 << 40, &[])).await;
     continues_above(&mut pd, 1 << 40).await;
+    let request = pdpb::AllocIdRequest { header: pd.header(), ..Default::default() };
+    assert!(pd.client.alloc_id(request).await.unwrap().into_inner().id < 1 << 41);
 }

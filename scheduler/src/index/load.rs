@@ -60,6 +60,7 @@ impl Loading {
 
     /// Adds a Region. If it does not come after the last one in key order, `finish` adds it like a heartbeat.
     pub fn push(&mut self, report: &RegionReport) {
+        self.index.note_ids_of(report);
         let meta = &report.meta;
         let mut stores = std::mem::take(&mut self.stores);
         stores.clear();

@@ -94,6 +94,10 @@ pub(crate) struct Put {
     pub range_changed: bool,
 }
 
+/// Allocation never reaches a higher ID, so it need not continue above one. If it did, a single wrong heartbeat would
+/// leave only IDs that JavaScript cannot represent.
+const FOLLOWED_ID_MAX: u64 = 1 << 52;
+
 /// The index as its writer, the planner, uses it.
 #[derive(Debug)]
 pub(crate) struct Index {
@@ -111,6 +115,8 @@ pub(crate) struct Index {
     holes: usize,
     total_weight_kib: u64,
     dropped: Vec<RegionId>,
+    /// The highest ID of a Region, peer or store that was ever put, up to [`FOLLOWED_ID_MAX`].
+    highest_id: u64,
     /// See [`Index::doubt`].
     doubted: Vec<(RegionId, RegionEpoch)>,
     /// The last draft of a page. It is kept to reuse its memory.
@@ -133,6 +139,7 @@ impl Index {
             ids: Arc::clone(&ids),
             store_ids: ArcSwap::from_pointee(Vec::new()),
             removed_stores: ArcSwap::from_pointee(BTreeSet::new()),
+            undone_regions: ArcSwap::default(),
             len: AtomicUsize::new(0),
             changes: Changes::default(),
             former: former::Former::default(),
@@ -150,6 +157,7 @@ impl Index {
             holes: 1,
             total_weight_kib: 0,
             dropped: Vec::new(),
+            highest_id: 0,
             doubted: Vec::new(),
             scratch: Draft::default(),
         }
@@ -368,6 +376,21 @@ impl Index {
         regions.find(|entry| self.counters(entry.slot).was_heard_before(time)).map(|entry| entry.id)
     }
 
+    pub fn highest_id(&self) -> u64 {
+        self.highest_id
+    }
+
+    pub fn note_id(&mut self, id: u64) {
+        if id <= FOLLOWED_ID_MAX {
+            self.highest_id = self.highest_id.max(id);
+        }
+    }
+
+    fn note_ids_of(&mut self, report: &RegionReport) {
+        self.note_id(report.meta.id.0);
+        report.meta.peers.iter().for_each(|peer| self.note_id(peer.id.0));
+    }
+
     /// True when a heartbeat with this fingerprint and term changes only counters.
     pub fn is_known(&self, slot: Slot, hash: u64, term: u64) -> bool {
         let counters = self.counters(slot);
@@ -376,6 +399,7 @@ impl Index {
 
     /// Updates the counters from a heartbeat whose fingerprint is already known.
     pub fn put_counters(&mut self, slot: Slot, report: &RegionReport, now: Time) {
+        self.end_doubt(report.meta.id);
         let counters = self.columns.counters(slot);
         let keys = keys_after(counters, report);
         let (old, new) = (counters.size_kib(), size_kib(report.size_bytes));
@@ -453,12 +477,13 @@ impl Index {
             let (count, limit) = (self.len() as u64, REGIONS_MAX as u64);
             return Err(Refusal::Full { what: "regions", count, limit });
         }
+        self.note_ids_of(report);
         let peers = &report.meta.peers;
         let stores = peers.iter().map(|p| self.store_slot(p.store));
         let stores = stores.collect::<Result<SmallVec<[StoreSlot; 4]>, _>>()?;
         let (known, claim) = match place {
             RangePlace::Same(slot) => {
-                self.doubted.retain(|(region, _)| *region != report.meta.id);
+                self.end_doubt(report.meta.id);
                 self.put_in_place(slot, report, &stores, hash, now);
                 self.shared.changes.note(report.meta.id);
                 return Ok(Put { slot, range_changed: false });

@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     pub store_ids: ArcSwap<Vec<StoreId>>,
     /// The stores that were removed for good. It only grows.
     pub removed_stores: ArcSwap<BTreeSet<StoreId>>,
+    /// The Regions that were doubted last.
+    pub undone_regions: ArcSwap<Vec<RegionId>>,
     pub len: AtomicUsize,
     pub changes: Changes,
     pub former: Former,
@@ -94,6 +96,12 @@ impl RegionReader {
     #[must_use]
     pub fn removed_stores(&self) -> Arc<BTreeSet<StoreId>> {
         self.shared.removed_stores.load_full()
+    }
+
+    /// The Regions whose heartbeat an operator has undone. A copy of the index may still have the wrong one.
+    #[must_use]
+    pub fn undone_regions(&self) -> Arc<Vec<RegionId>> {
+        self.shared.undone_regions.load_full()
     }
 
     #[must_use]

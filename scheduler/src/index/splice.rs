@@ -130,10 +130,20 @@ impl Index {
     pub fn doubt(&mut self, region: RegionId) {
         // The Region may also block the hole that it has left.
         self.shared.former.clear();
+        let earlier = self.shared.undone_regions.load_full();
+        let undone = [region].into_iter().chain(earlier.iter().copied()).take(DOUBTED_MAX).collect();
+        self.shared.undone_regions.store(Arc::new(undone));
         if let Some(slot) = self.find(region) {
             let (page, at) = self.page_of(slot);
             self.doubted.push((region, page.entries()[at].epoch));
             self.doubted.drain(..self.doubted.len().saturating_sub(DOUBTED_MAX));
+        }
+    }
+
+    /// A heartbeat has confirmed or corrected this Region.
+    pub(super) fn end_doubt(&mut self, region: RegionId) {
+        if !self.doubted.is_empty() {
+            self.doubted.retain(|(doubted, _)| *doubted != region);
         }
     }
 

@@ -83,8 +83,6 @@ impl Planner {
         let footprint = known.and_then(|slot| cluster.heat.footprint(slot, &cluster.index));
         let put = cluster.index.put(report, hash, now)?;
         self.region_changes += 1;
-        let ids = report.meta.peers.iter().map(|peer| peer.id.0);
-        self.highest_id = ids.fold(self.highest_id.max(report.meta.id.0), u64::max);
         if put.range_changed {
             for region in cluster.index.take_dropped() {
                 cluster.unhealthy.remove(region);

@@ -51,8 +51,6 @@ pub struct Planner {
     tombstone_at: Time,
     /// Accepted heartbeats that changed more than counters.
     region_changes: u64,
-    /// The highest ID of a store, Region or peer that this planner was told about.
-    highest_id: u64,
 }
 
 impl Planner {
@@ -80,7 +78,6 @@ impl Planner {
             periodic_work_at: now,
             tombstone_at: now,
             region_changes: 0,
-            highest_id: 0,
         }
     }
 
@@ -143,7 +140,7 @@ impl Planner {
     /// The highest ID that stores have reported, which must never be allocated again.
     #[must_use]
     pub fn highest_id(&self) -> u64 {
-        self.highest_id
+        self.control.cluster.index.highest_id()
     }
 
     /// Lets the next heartbeat for any keys of this Region replace it, even if that has an older epoch or

@@ -35,7 +35,7 @@ impl Planner {
     ) -> Vec<(StoreId, Refusal)> {
         let (mut has_new_labels, mut rejected) = (false, Vec::new());
         for meta in metas {
-            self.highest_id = self.highest_id.max(meta.id.0);
+            self.control.cluster.index.note_id(meta.id.0);
             let (id, known) = (meta.id, self.control.cluster.stores.get(meta.id));
             has_new_labels |= known.is_none_or(|store| store.meta.labels != meta.labels);
             rejected.extend(self.put_store(now, meta).err().map(|refusal| (id, refusal)));

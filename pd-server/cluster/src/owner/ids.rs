@@ -143,5 +143,5 @@ async fn raise_above(ids: &Ids, writer: &Writer, keys: &Keys, used: u64) -> Resu
     // A tool that restores a backup sets the ID itself, and would fail if it were higher already.
     let unless_restoring = Compare::absent(Marker::SnapshotRecovering.key(keys));
     let done = ids.raise(writer.term(), to, vec![unless_restoring]).await?;
-    Ok(done.succeeded.then_some(to))
+    if done.succeeded { Ok(Some(to)) } else { Err(IdError::Contended) }
 }

@@ -277,9 +277,10 @@ impl LeaderTerm {
             // Each raise grants this much time, so more of them would let a flood of requests run ahead of
             // the clock.
             sleep(Duration::from_nanos(BOUND_ROOM_NS).saturating_sub(raised.elapsed())).await;
-            raised = Instant::now();
+            let asked = Instant::now();
             pause = match self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await {
                 Ok(bound) => {
+                    raised = asked;
                     counters.bounds_saved.fetch_add(1, Relaxed);
                     let bound_ms = TimestampWindow::new(self.term.0, bound).bound_ms;
                     self.tso.set_state(self.term.0, TsoState::Serving(TimestampWindow { bound_ms, ..first }));

@@ -239,7 +239,7 @@ impl Leadership {
     }
 
     /// The leader to name to clients. It can serve timestamps, and this member has received its heartbeat
-    /// within [`HEARTBEAT_FRESH`]. Waits up to [`NAME_LEADER_WAIT`] for such a leader, and then returns
+    /// within `HEARTBEAT_FRESH`. Waits up to `NAME_LEADER_WAIT` for such a leader, and then returns
     /// `None`.
     pub async fn wait_for_leader(&self) -> Option<Member> {
         let deadline = Instant::now() + NAME_LEADER_WAIT;
@@ -379,7 +379,7 @@ impl Leadership {
         }
     }
 
-    /// Follows the status in Raft, and runs a [`LeaderTerm`] while this member leads. Runs until `stop`.
+    /// Follows the status in Raft, and runs a `LeaderTerm` while this member leads. Runs until `stop`.
     pub async fn follow(
         self,
         membership: Membership,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use pd_limits::REGION_CHANGES_BYTES_MAX;
 use proto::memberpb::members_client::MembersClient;
 use proto::memberpb::{RegionsRequest, RegionsResponse};
-use scheduler::{RegionIndex, StoreId, Time};
+use scheduler::{Refusal, RegionIndex, StoreId, Time};
 use tls::Tls;
 use tonic::transport::Channel;
 use tracing::debug;
@@ -59,7 +59,7 @@ impl Follower {
 }
 
 /// Puts the Regions of a response into the index. The index rejects Regions that are older than its own,
-/// except after an unsafe recovery.
+/// except after an unsafe recovery or an undo.
 pub(super) fn put(index: &mut RegionIndex, now: Time, response: &RegionsResponse) -> Result<(), Damaged> {
     index.note_removed_stores(response.removed_stores.iter().copied().map(StoreId));
     let mut refused = Vec::new();
@@ -71,7 +71,12 @@ pub(super) fn put(index: &mut RegionIndex, now: Time, response: &RegionsResponse
     // A Region may have been rejected because it overlaps one that a later Region of the response has
     // replaced.
     for region in refused {
-        let _ = index.put(now, &region);
+        if let Err(Refusal::StaleEpoch { known_region: newer, .. } | Refusal::StaleTerm { region: newer, .. }) =
+            index.put(now, &region)
+            && response.undone_regions.contains(&newer.0)
+        {
+            let _ = index.replace(now, &region);
+        }
     }
     decoded
 }

@@ -92,6 +92,7 @@ fn respond(known: &KnownRegions, request: RegionsRequest) -> RegionsResponse {
         regions: encoder.into_records().into(),
         is_complete,
         removed_stores: reader.removed_stores().iter().map(|store| store.0).collect(),
+        undone_regions: reader.undone_regions().iter().map(|region| region.0).collect(),
     };
     let is_same = request.index_id == known.id;
     let newest = reader.changes();
@@ -178,5 +179,24 @@ mod tests {
         assert_eq!(follow(), lost.meta.epoch);
         leads.note_removed_stores([StoreId(2)]);
         assert_eq!(follow(), recovered.meta.epoch, "one of two voters is gone for good");
+    }
+
+    #[test]
+    fn a_follower_drops_a_region_whose_heartbeat_was_undone() {
+        let (mut leads, mut follows) = (RegionIndex::default(), RegionIndex::default());
+        let (right, mut wrong) = (report(region(1, 0, 0)), report(region(2, 0, 0)));
+        wrong.meta.epoch.version += 1_000;
+        follows.put(Time(1), &wrong).unwrap();
+        leads.put(Time(1), &right).unwrap();
+        let known = KnownRegions::of(&leads);
+        let mut follow = || {
+            let response = respond(&known, Follower::default().request(1, 2));
+            put(&mut follows, Time(2), &response).unwrap();
+            follows.reader().get(b"a").unwrap().meta.id
+        };
+        assert_eq!(follow(), wrong.meta.id);
+        let mut planner = scheduler::Planner::with_regions(scheduler::Config::default(), 0, Time(1), leads);
+        planner.doubt_region(wrong.meta.id);
+        assert_eq!(follow(), right.meta.id);
     }
 }

@@ -42,7 +42,7 @@ check: lint ## Run the everyday checks: formatting, clippy and the quick tests
 	@$(RUN_TESTS) --profile quick $(ARGS)
 
 .PHONY: test
-test: build-and-prepare lint ## Run everything that CI runs: formatting, clippy and all tests
+test: build-and-prepare lint ## Run the whole gate: formatting, clippy and all tests
 	@$(RUN_TESTS) $(ARGS)
 	$(CARGO) test --workspace --doc --quiet
 

@@ -157,7 +157,7 @@ impl Book {
     }
 
     /// Reads all keys from the local data of every store with a replica of them, whether it is the leader or
-    /// not. Repeats this until every key has its [`REPLICAS`] replicas, and all of them have applied the
+    /// not. Repeats this until every key has its `REPLICAS` replicas, and all of them have applied the
     /// acknowledged value.
     ///
     /// # Errors

@@ -91,11 +91,11 @@ impl Tls {
             // Boxed, so that connections without TLS need no memory for it.
             Some(configs) if uses_tls => Box::pin(handshake(stream, configs)).await,
             None if uses_tls => {
-                response_plain_text(stream, NEEDS_PLAIN_TEXT).await?;
+                respond_to_plain_text(stream, NEEDS_PLAIN_TEXT).await?;
                 Err(Refusal::TlsToPlainText)
             }
             Some(_) if !self.allows_plain_text() => {
-                response_plain_text(stream, NEEDS_TLS).await?;
+                respond_to_plain_text(stream, NEEDS_TLS).await?;
                 Err(Refusal::PlainTextToTls)
             }
             Some(_) | None => Ok(Stream::Plain(Socket(stream))),
@@ -126,7 +126,7 @@ async fn handshake(stream: TcpStream, configs: ServerConfigs) -> Result<Stream, 
 }
 
 /// Responds in HTTP/1. Clients of gRPC show this text or a part of it, too.
-async fn response_plain_text(mut stream: TcpStream, text: &str) -> io::Result<()> {
+async fn respond_to_plain_text(mut stream: TcpStream, text: &str) -> io::Result<()> {
     let response = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{text}",
         text.len()

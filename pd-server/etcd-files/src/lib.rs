@@ -5,7 +5,7 @@
 //! member/snap/*.snap  the members as of a Raft snapshot
 //! member/wal/*.wal    the Raft log
 //! ```
-//! This crate [`read`]s such a directory, [`write`]s one, and [`seal`]s one against etcd. It does not know
+//! This crate [`read`]s such a directory, [`write()`]s one, and [`seal`]s one against etcd. It does not know
 //! what the keys mean.
 
 mod apply;
@@ -70,7 +70,7 @@ pub fn exists(data_dir: &Path) -> bool {
     data_dir.join(DATABASE).is_file()
 }
 
-/// Fails if this process could not [`seal`] or [`write`] the directory.
+/// Fails if this process could not [`seal`] or [`write()`] the directory.
 pub fn check_writable(data_dir: &Path) -> io::Result<()> {
     [WAL, SNAP].into_iter().try_for_each(|name| {
         rustix::fs::access(data_dir.join(name), rustix::fs::Access::WRITE_OK).map_err(|error| {

@@ -1,6 +1,6 @@
 //! The client port, which serves gRPC (HTTP/2 with prior knowledge) and HTTP/1 on one socket.
 //!
-//! Every request takes the same way ([`Front::respond`]): its [`Api`] finds the [`Endpoint`], the request is
+//! Every request takes the same way (`Front::respond`): its [`Api`] finds the [`Endpoint`], the request is
 //! admitted according to the endpoint's [`Policy`], and the handler runs with the resulting
 //! [`RequestContext`]. This crate knows no paths and no handlers.
 

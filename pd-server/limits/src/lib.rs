@@ -48,7 +48,7 @@ pub const OPENING_CONNECTIONS_MAX: usize = 64;
 pub const HEADER_WITHIN: Duration = Duration::from_secs(30);
 /// Timeout for a body or a message to arrive. The largest message therefore needs about 550 KiB per second.
 pub const RECEIVED_WITHIN: Duration = Duration::from_secs(30);
-/// Timeout for a client to read [`READ_BYTES_MIN`] of the data that waits for it, or the next part of a gRPC
+/// Timeout for a client to read `READ_BYTES_MIN` of the data that waits for it, or the next part of a gRPC
 /// response. A stalled network can recover in this time.
 pub const READ_WITHIN: Duration = Duration::from_secs(60);
 /// About 1 KiB per second, which is slower than any network.

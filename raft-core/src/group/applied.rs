@@ -31,7 +31,7 @@ impl Group {
             {
                 self.enter_membership(change, env);
             }
-            self.proposals.response_change(outcome);
+            self.proposals.respond_to_change(outcome);
         }
         // raft-rs counts entries before a stored snapshot as applied. Reports about such entries can still
         // arrive.

@@ -103,7 +103,7 @@ impl PendingProposals {
     /// The state machine has accepted or refused a membership change. If it accepted the change, the new
     /// membership is in force. Responds to the caller that waits for it, or for an earlier change that was
     /// overwritten.
-    pub fn response_change(&mut self, outcome: ChangeOutcome) {
+    pub fn respond_to_change(&mut self, outcome: ChangeOutcome) {
         let ChangeOutcome { index, term, accepted, output } = outcome;
         let Some(at) = self.changes.iter().position(|waiter| waiter.index <= index) else { return };
         let waiter = self.changes.swap_remove(at);
@@ -120,18 +120,18 @@ impl PendingProposals {
 
     /// This member lost leadership. Nobody knows whether the appended entries will be committed.
     pub fn leadership_lost(&mut self) {
-        self.response_appended(&ProposeError::Unknown);
+        self.respond_to_appended(&ProposeError::Unknown);
     }
 
     /// Responds to all callers, because the group ends.
     pub fn end(&mut self) {
-        self.response_appended(&ProposeError::NoGroup);
+        self.respond_to_appended(&ProposeError::NoGroup);
         for proposal in self.incoming.drain(..) {
             refuse(proposal.reply, ProposeError::NoGroup);
         }
     }
 
-    fn response_appended(&mut self, error: &ProposeError) {
+    fn respond_to_appended(&mut self, error: &ProposeError) {
         for waiter in self.entries.drain(..).chain(self.changes.drain(..)) {
             refuse(waiter.reply, error.clone());
         }
@@ -282,7 +282,7 @@ mod tests {
         let result = |index, is_accepted: bool, output: &'static str| {
             let (mut pending, mut outcomes) = pending();
             let accepted = is_accepted.then(ConfChangeV2::default);
-            pending.response_change(ChangeOutcome { index, term: 1, accepted, output: output.into() });
+            pending.respond_to_change(ChangeOutcome { index, term: 1, accepted, output: output.into() });
             outcomes[2].try_recv().ok()
         };
         let refused = |reason: &str| Some(Err(ProposeError::Refused(reason.into())));

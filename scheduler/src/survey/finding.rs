@@ -49,7 +49,7 @@ pub struct Finding {
     pub kind: FindingKind,
     pub cause: Option<RegionCause>,
     /// Other stores that contribute to the problem. It also helps if one of them comes back. At most
-    /// [`SUBJECTS_MAX`].
+    /// `SUBJECTS_MAX`.
     pub also: Vec<StoreId>,
     /// Set if the store in `cause` has failed together with others. The finding then covers all of them.
     pub outage: Option<Outage>,
@@ -61,7 +61,7 @@ pub struct Finding {
     pub bytes: Option<u64>,
     /// Start of the problem.
     pub since: Option<Time>,
-    /// Some of the subjects, at most [`SUBJECTS_MAX`]. Regions are in key order.
+    /// Some of the subjects, at most `SUBJECTS_MAX`. Regions are in key order.
     pub subjects: Vec<FindingSubject>,
 }
 

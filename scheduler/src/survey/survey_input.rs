@@ -107,7 +107,7 @@ pub struct SurveyInput {
     pub repairs_left: u64,
     /// Why one of them has no operator.
     pub repairs_wait: Option<Refusal>,
-    /// Regions with an operator, at most [`OPERATORS_MAX`].
+    /// Regions with an operator, at most `OPERATORS_MAX`.
     pub operators: Vec<RegionId>,
 }
 

@@ -1,3 +1,5 @@
+#![allow(rustdoc::broken_intra_doc_links, reason = "the comments are the text of --help")]
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -32,7 +32,7 @@ pub struct CutPlan {
     /// How file names become durable.
     pub names: NameSyncs,
     /// The model ignores syncs of these paths, to show that the checks find a missing sync. `*` matches any
-    /// text. The paths are named as in [`Recording::synced`].
+    /// text. The paths are named as in `Recording::synced`.
     pub ignored: Option<String>,
     /// Failures after which the remaining cuts of an operation are skipped.
     pub failures_max: usize,

@@ -27,7 +27,7 @@ async fn status_ends_with_0_1_2_and_3() -> Result<()> {
     let all = cluster.endpoints().join(",");
     ends_with(0, &all, "ok").await?;
     // The members are asked one after another, and the leader may change meanwhile.
-    eventually("the same from every member", SETTLED, async || every_member_responses(&cluster)).await?;
+    eventually("the same from every member", SETTLED, async || every_member_responds(&cluster)).await?;
     frame_ends_with(0, &all, "ok  live  leader").await?;
     let ids = run_pd_ctl(&["-u", &all, "store", "--jq=.stores[0].store.id"])?;
     let why = run_pd_ctl(&["-u", &all, "why", "store", text(&ids.stdout).trim()])?;
@@ -237,7 +237,7 @@ fn no_command_panics_whatever_is_typed() -> Result<()> {
 }
 
 /// Checks that every member responds like the leader, and that a new log level reaches the members.
-fn every_member_responses(cluster: &Cluster) -> Result<()> {
+fn every_member_responds(cluster: &Cluster) -> Result<()> {
     let mut leaders = Vec::new();
     for url in cluster.members().iter().map(testkit::cluster::Member::client_url) {
         let leader = run_pd_ctl(&["-u", &url, "member", "leader", "show"])?;

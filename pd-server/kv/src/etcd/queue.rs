@@ -32,7 +32,7 @@ pub struct QueueEntry {
     pub revision: Revision,
 }
 
-/// A client on its way to the head. If it is dropped before, [`QueueCall`] decides whether its entry is
+/// A client on its way to the head. If it is dropped before, `QueueCall` decides whether its entry is
 /// deleted.
 pub struct QueueWaiter {
     kv: Kv,

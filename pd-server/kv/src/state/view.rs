@@ -439,7 +439,7 @@ impl Watch {
         }
     }
 
-    /// Reads the events since the last call, in whole revisions: at most [`super::WATCH_EVENTS_MAX`] events
+    /// Reads the events since the last call, in whole revisions: at most `super::WATCH_EVENTS_MAX` events
     /// and `bytes_max` bytes, unless one revision has more. Returns `None` if none of the writes that it read
     /// are in the range. Dropping the future loses no events.
     ///

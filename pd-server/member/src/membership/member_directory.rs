@@ -40,7 +40,7 @@ const ROLE_AND_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// Most bytes of the text of a problem in a handshake.
 const PROBLEM_BYTES_MAX: usize = 512;
 
-/// The members as this process knows them. Behind a [`RaftDirectory`](super::raft_directory::RaftDirectory)
+/// The members as this process knows them. Behind a `RaftDirectory`
 /// it gives the Raft core their addresses and checks handshakes.
 pub struct MemberDirectory {
     own: Member,

@@ -17,12 +17,12 @@
 //! ```
 //! Each arrow first takes something away from its owner, durably, and only then gives it to the other side:
 //!
-//! - The [`fence`] is a record in the old etcd that keeps tikv/pd from leading. A new leader serves only once
-//!   it has seen that the fence still stands, and the group stops for good if its [`watch`] finds it gone.
-//! - The keys [move](key_move) when the old etcd can commit nothing more. In place, too many of its members
-//!   have sealed their [files](old_files) for a quorum, and the newest of their logs has every acknowledged
+//! - The `fence` is a record in the old etcd that keeps tikv/pd from leading. A new leader serves only once
+//!   it has seen that the fence still stands, and the group stops for good if its `watch` finds it gone.
+//! - The keys move (`key_move`) when the old etcd can commit nothing more. In place, too many of its members
+//!   have sealed their files (`old_files`) for a quorum, and the newest of their logs has every acknowledged
 //!   write. After `--adopt`, the leader freezes it. Until then, all members pass calls for those keys on to
-//!   the [old etcd](old_etcd).
+//!   the old etcd (`old_etcd`).
 //! - A [hand-back](hand_back) is one record, after which the state machine rejects every write.
 //!
 //! A member that gets no response concludes nothing from it. It waits, and its [`Progress`] says what for.

@@ -1,5 +1,7 @@
 //! The command line.
 
+#![allow(rustdoc::invalid_html_tags, reason = "the comments are the text of --help")]
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 

@@ -3,7 +3,7 @@
 //! changed at runtime, so the file only supplies their initial values.
 //!
 //! Keys and flags have the same names as in tikv/pd, and a key from any release of tikv/pd is accepted. If it
-//! has no effect here, the log says so once at startup. Every setting is a field of [`MemberConfig`] or
+//! has no effect here, the log says so once at startup. Every setting is a field of `MemberConfig` or
 //! [`ClusterConfig`].
 
 mod advertised;

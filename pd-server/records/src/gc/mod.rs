@@ -13,7 +13,7 @@
 //! timestamp.
 //!
 //! Clients up to v8.5 know barriers as service safe points, and the transaction safe point as the one of the
-//! service [`GC_WORKER`].
+//! service `GC_WORKER`.
 
 mod barrier;
 mod blocker;

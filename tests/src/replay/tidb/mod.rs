@@ -1,6 +1,6 @@
 //! Replays a recorded TiDB on a PD group of this project, with real stores.
 //!
-//! - [`line`] reads the recording.
+//! - [`mod@line`] reads the recording.
 //! - [`translation`] replaces recorded IDs, leases and revisions with those that the group gave out.
 //! - [`members`] sends a request to the member that a real client would choose, and repeats it after a
 //!   failure.

@@ -1,6 +1,6 @@
 //! Replays recorded TiKV stores on this project's server.
 //!
-//! - [`line`] reads the recording.
+//! - [`mod@line`] reads the recording.
 //! - [`region`] models what stores do with commands.
 //! - [`command`] parses the commands of the server.
 //! - [`shape`] compares responses.

@@ -8,7 +8,7 @@ use anyhow::Result;
 use testkit::external;
 use tls::{Settings, Tls};
 
-use super::{all_response, like_tiup, prepare};
+use super::{all_respond, like_tiup, prepare};
 
 const NAMES: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 
@@ -39,8 +39,8 @@ async fn a_member_uses_a_mounted_secret_and_follows_its_renewal() -> Result<()> 
     let [ca, cert, key] = NAMES.map(|name| secret.path().join(name));
     let mut cluster = prepare(1, 0, &Settings { ca, cert, key, ..Settings::default() }, "")?;
     cluster.start_members()?;
-    all_response(&cluster, &Tls::client(first)?).await?;
+    all_respond(&cluster, &Tls::client(first)?).await?;
     // This client trusts only the new authority, and only a member with the new files accepts it.
-    all_response(&cluster, &Tls::client(mount(secret.path(), "..2")?)?).await?;
+    all_respond(&cluster, &Tls::client(mount(secret.path(), "..2")?)?).await?;
     cluster.passed()
 }

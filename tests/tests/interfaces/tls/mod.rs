@@ -84,7 +84,7 @@ async fn get(tls: &Tls, url: &str) -> Result<String> {
 }
 
 /// Waits until each member serves a client with these certificates.
-async fn all_response(cluster: &Cluster, tls: &Tls) -> Result<()> {
+async fn all_respond(cluster: &Cluster, tls: &Tls) -> Result<()> {
     for url in cluster.endpoints() {
         eventually("a response over TLS", TIMEOUT, async || get(tls, &format!("{url}{PING}")).await).await?;
     }
@@ -245,7 +245,7 @@ async fn known_tools_connect_with_their_usual_flags() -> Result<()> {
     cluster.start_members()?;
     let client = connect(&cluster, &tls).await?;
     client.get_timestamp().await?;
-    all_response(&cluster, &tls).await?;
+    all_respond(&cluster, &tls).await?;
     cluster.start_stores()?;
     eventually("the store is Up", TIMEOUT, async || {
         let up = stores_up(&client).await?;
@@ -290,7 +290,7 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
     cluster.start_stores()?;
     let client = ours.issue("client", "client", VALID)?;
     let accepted = Tls::client(client.clone())?;
-    all_response(&cluster, &accepted).await?;
+    all_respond(&cluster, &accepted).await?;
     let health = format!("{}/pd/api/v2/health", cluster.members()[0].client_url());
     eventually("the end of the certificate is reported", TIMEOUT, async || {
         let reported = get(&accepted, &health).await?;
@@ -363,7 +363,7 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
 
 /// Whether the server responds to a handshake without an identity. Members and stores respond to it with a
 /// refusal.
-async fn responses_greeting(raft: &mut RaftClient<Channel>) -> bool {
+async fn responds_to_greeting(raft: &mut RaftClient<Channel>) -> bool {
     let response = raft.greet(Greeting::default()).await;
     response.is_err_and(|status| status.code() == Code::FailedPrecondition)
 }
@@ -389,19 +389,19 @@ async fn certificates_change_without_a_failed_call() -> Result<()> {
     let (former, next) = (client(&old, "former", &both)?, client(&new, "next", &both)?);
     let mut cluster = prepare(3, 1, &files, "")?;
     cluster.start_members()?;
-    all_response(&cluster, &former).await?;
+    all_respond(&cluster, &former).await?;
     cluster.start_stores()?;
     let urls: Vec<String> = cluster.endpoints().iter().map(|url| format!("{url}{PING}")).collect();
     let load = SteadyCalls::start(&cluster, &former, urls.clone()).await?;
 
     // All members trust both authorities before the first one shows a certificate of the new one.
     replace(&files.ca, &authorities.concat())?;
-    all_response(&cluster, &next).await?;
+    all_respond(&cluster, &next).await?;
     let next_load = SteadyCalls::start(&cluster, &next, urls.clone()).await?;
     replace(&files.cert, &std::fs::read(&renewed.cert)?)?;
     replace(&files.key, &std::fs::read(&renewed.key)?)?;
     let new_only = client(&new, "new-only", &new.certificate())?;
-    all_response(&cluster, &new_only).await?;
+    all_respond(&cluster, &new_only).await?;
     load.stop().await?;
     let mut open = PdClient::new(channel(&former, &cluster.endpoints()[0]).await?);
     open.get_members(GetMembersRequest::default()).await?;
@@ -411,7 +411,7 @@ async fn certificates_change_without_a_failed_call() -> Result<()> {
             Ok(RaftClient::new(channel(&former, &address).await?))
         })
         .await?;
-        ensure!(responses_greeting(&mut raft).await, "{address} does not respond");
+        ensure!(responds_to_greeting(&mut raft).await, "{address} does not respond");
         others.push((address, raft));
     }
     replace(&files.ca, &authorities[1])?;
@@ -430,7 +430,7 @@ async fn certificates_change_without_a_failed_call() -> Result<()> {
     .await?;
     for (address, mut raft) in others {
         eventually("the same at the ports of members and stores", TIMEOUT, async || {
-            ensure!(!responses_greeting(&mut raft).await, "{address} still responds");
+            ensure!(!responds_to_greeting(&mut raft).await, "{address} still responds");
             Ok(())
         })
         .await?;

@@ -8,7 +8,7 @@ use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use testkit::external;
 use tls::{Tls, without_scheme};
 
-use super::{all_response, get, prepare, replace};
+use super::{all_respond, get, prepare, replace};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_client_without_a_cheaper_key_exchange_gets_p384() -> Result<()> {
@@ -19,7 +19,7 @@ async fn only_a_client_without_a_cheaper_key_exchange_gets_p384() -> Result<()> 
     let files = Authority::new(directory.path(), "authority")?.issue("pd", "pd", VALID)?;
     let mut cluster = prepare(1, 0, &files, "")?;
     cluster.start_members()?;
-    all_response(&cluster, &Tls::client(files.clone())?).await?;
+    all_respond(&cluster, &Tls::client(files.clone())?).await?;
     let url = cluster.members()[0].client_url();
     for (offered, chosen) in [("X25519:P-384", "X25519"), ("P-384:X25519", "X25519"), ("P-384", "secp384r1")]
     {
@@ -40,7 +40,7 @@ async fn a_renewed_certificate_without_the_role_of_a_member_is_not_used() -> Res
     let mut cluster = prepare(1, 0, &files, "[security.roles]\nmember = ['pd']\nread = ['ops']")?;
     cluster.start_members()?;
     let reader = Tls::client(authority.issue("ops", "ops", VALID)?)?;
-    all_response(&cluster, &reader).await?;
+    all_respond(&cluster, &reader).await?;
     replace(&files.cert, &std::fs::read(renewed.cert)?)?;
     replace(&files.key, &std::fs::read(renewed.key)?)?;
     let health = format!("{}/pd/api/v2/health", cluster.members()[0].client_url());

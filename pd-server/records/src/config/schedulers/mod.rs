@@ -1,5 +1,5 @@
 //! Settings of schedulers. The replicated configuration stores them in its list of schedulers, as JSON in
-//! tikv/pd's format. [`table`] defines the settings that are single values or short lists. Stores, key ranges
+//! tikv/pd's format. `table` defines the settings that are single values or short lists. Stores, key ranges
 //! and jobs have their own types.
 
 mod accept;

@@ -15,7 +15,7 @@ use crate::config::SchedulerEntry;
 /// A scheduler and the settings in its record.
 pub type Recorded = (SchedulerName, Map<String, Value>);
 
-/// Reads the records of all schedulers that have plain settings ([`table`]). The first release kept stores
+/// Reads the records of all schedulers that have plain settings (`table`). The first release kept stores
 /// and key ranges in the list only. Their records may be outdated ones of tikv/pd.
 pub fn read(kv: &Kv, keys: &Keys) -> Result<Vec<Recorded>, KvError> {
     let mut recorded = Vec::new();

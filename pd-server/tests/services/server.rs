@@ -201,7 +201,8 @@ pub async fn send(
 ) -> http::Response<String> {
     let request = http::Request::builder().method(method).uri(format!("http://{address}{path}"));
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-    let response = testkit::cluster::http::exchange(request.body(body.into()).unwrap()).await.unwrap();
+    let request = request.body(body.into()).unwrap();
+    let response = testkit::cluster::http::exchange_within(request, TIMEOUT).await.unwrap();
     response.map(|body| String::from_utf8(body.into()).unwrap())
 }
 

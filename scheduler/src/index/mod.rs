@@ -94,8 +94,8 @@ pub(crate) struct Put {
     pub range_changed: bool,
 }
 
-/// Allocation never reaches a higher ID, so it need not continue above one. If it did, a single wrong heartbeat would
-/// leave only IDs that JavaScript cannot represent.
+/// Allocation never reaches a higher ID, so it need not continue above one. If it did, a single wrong
+/// heartbeat would leave only IDs that JavaScript cannot represent.
 const FOLLOWED_ID_MAX: u64 = 1 << 52;
 
 /// The index as its writer, the planner, uses it.

@@ -96,6 +96,10 @@ pub async fn whole(method: Method, url: &str, body: &str) -> Result<Response<Byt
 
 /// Sends any request on a new connection and returns the complete response.
 pub async fn exchange(request: Request<Vec<u8>>) -> Result<Response<Bytes>> {
+    exchange_within(request, LIMIT).await
+}
+
+pub async fn exchange_within(request: Request<Vec<u8>>, limit: Duration) -> Result<Response<Bytes>> {
     let (method, url) = (request.method().clone(), request.uri().clone());
     let request = request.map(|body| Full::new(Bytes::from(body)));
     let exchange = async {
@@ -103,9 +107,9 @@ pub async fn exchange(request: Request<Vec<u8>>) -> Result<Response<Bytes>> {
         let (head, body) = client.request(request).await?.into_parts();
         Ok::<_, anyhow::Error>(Response::from_parts(head, body.collect().await?.to_bytes()))
     };
-    let done = timeout(LIMIT, exchange)
+    let done = timeout(limit, exchange)
         .await
-        .with_context(|| format!("{method} {url}: no response in {LIMIT:?}"))?;
+        .with_context(|| format!("{method} {url}: no response in {limit:?}"))?;
     done.with_context(|| format!("{method} {url}"))
 }
 

@@ -411,6 +411,16 @@ async fn an_operator_can_undo_a_heartbeat_with_a_wrong_epoch_or_term() {
         wait_for_region(&mut pd, half.id, 3).await;
     }
 
+    // The corrected Region reports twice before its neighbour does.
+    heartbeats.send(&region(7, "", "d", 1_000)).await;
+    wait_for_region(&mut pd, 7, 1_000).await;
+    undo(7).await;
+    for half in [0, 0, 1] {
+        heartbeats.send(&halves[half]).await;
+        handled(&mut pd).await;
+    }
+    wait_for_region(&mut pd, 8, 3).await;
+
     let in_term = |term| pdpb::RegionHeartbeatRequest {
         header: heartbeats.header.clone(),
         region: Some(halves[0].clone()),

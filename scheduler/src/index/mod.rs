@@ -399,7 +399,7 @@ impl Index {
 
     /// Updates the counters from a heartbeat whose fingerprint is already known.
     pub fn put_counters(&mut self, slot: Slot, report: &RegionReport, now: Time) {
-        self.end_doubt(report.meta.id);
+        self.end_doubt(slot);
         let counters = self.columns.counters(slot);
         let keys = keys_after(counters, report);
         let (old, new) = (counters.size_kib(), size_kib(report.size_bytes));
@@ -483,7 +483,7 @@ impl Index {
         let stores = stores.collect::<Result<SmallVec<[StoreSlot; 4]>, _>>()?;
         let (known, claim) = match place {
             RangePlace::Same(slot) => {
-                self.end_doubt(report.meta.id);
+                self.end_doubt(slot);
                 self.put_in_place(slot, report, &stores, hash, now);
                 self.shared.changes.note(report.meta.id);
                 return Ok(Put { slot, range_changed: false });

@@ -140,10 +140,13 @@ impl Index {
         }
     }
 
-    /// A heartbeat has confirmed or corrected this Region.
-    pub(super) fn end_doubt(&mut self, region: RegionId) {
+    /// A heartbeat confirms or corrects this entry. The doubt of an earlier state of its Region remains,
+    /// because that state may still block the rest of its range.
+    pub(super) fn end_doubt(&mut self, slot: Slot) {
         if !self.doubted.is_empty() {
-            self.doubted.retain(|(doubted, _)| *doubted != region);
+            let (page, at) = self.page_of(slot);
+            let Entry { id, epoch, .. } = page.entries()[at];
+            self.doubted.retain(|doubted| *doubted != (id, epoch));
         }
     }
 

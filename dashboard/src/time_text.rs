@@ -1,15 +1,13 @@
 //! Formats times and numbers for people.
 
+use jiff::Timestamp;
+
 /// Formats a time. Within 18 hours of `now_ms` the result is `12:03:07 UTC`, otherwise
 /// `2026-11-24 12:03 UTC`.
 pub fn moment(at_ms: u64, now_ms: u64) -> String {
-    let seconds = at_ms / 1_000;
-    let (h, m, s) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
-    if now_ms.abs_diff(at_ms) < 18 * 3_600_000 {
-        return format!("{h:02}:{m:02}:{s:02} UTC");
-    }
-    let (year, month, day) = civil(seconds / 86_400);
-    format!("{year}-{month:02}-{day:02} {h:02}:{m:02} UTC")
+    let at = Timestamp::from_millisecond(at_ms.try_into().unwrap_or(i64::MAX)).unwrap_or(Timestamp::MAX);
+    let is_near = now_ms.abs_diff(at_ms) < 18 * 3_600_000;
+    at.strftime(if is_near { "%T UTC" } else { "%F %R UTC" }).to_string()
 }
 
 /// Formats a number with thousands separators, such as `1,204`.
@@ -55,20 +53,6 @@ fn bytes(mut value: f64) -> String {
     format!("{} {unit}", number.strip_suffix(".0").unwrap_or(&number))
 }
 
-/// Year, month and day for a number of days since 1970-01-01.
-fn civil(days: u64) -> (u64, u64, u64) {
-    // Counts in years that start in March, so that the leap day is the last day, and in eras of 400 such
-    // years since 0000-03-01.
-    let shifted = days + 719_468;
-    let (era, of_era) = (shifted / 146_097, shifted % 146_097);
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    (era * 400 + year + u64::from(month <= 2), month, day)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,6 +63,7 @@ mod tests {
         assert_eq!(moment(noon, noon + 60_000), "12:03:07 UTC");
         assert_eq!(moment(noon, noon + 86_400_000), "2026-11-24 12:03 UTC");
         assert_eq!(moment(951_782_400_000, noon), "2000-02-29 00:00 UTC");
+        assert_eq!(moment(u64::MAX, noon), "9999-12-30 22:00 UTC");
     }
 
     #[test]

@@ -16,9 +16,9 @@ jobs:
       matrix:
         include:
           - name: seeds of members
-            run: make sim SEEDS=2000
+            run: make sim SEEDS=2000 ARGS="--first $((GITHUB_RUN_NUMBER * 2000))"
           - name: seeds of stores
-            run: make sim SEEDS=500 STORES=1
+            run: make sim SEEDS=500 STORES=1 ARGS="--first $((GITHUB_RUN_NUMBER * 500))"
           - name: fuzzing
             run: |
               rustup toolchain install nightly

@@ -7,19 +7,26 @@ use std::process::{Command, Output};
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 
+/// A package, and the name of one of its programs.
+type Program<'a> = (&'a str, &'a str);
+
+const PD_SERVER: Program<'_> = ("pd-server", "pd-server");
+const STORE: Program<'_> = ("store", "store");
+const PD_CTL: Program<'_> = ("pd-client", "pd-ctl");
+
 /// The programs that this process has brought up to date.
 static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 pub fn pd_server() -> Result<PathBuf> {
-    find("pd-server", "pd-server")
+    find(PD_SERVER.0, PD_SERVER.1)
 }
 
 pub fn store() -> Result<PathBuf> {
-    find("store", "store")
+    find(STORE.0, STORE.1)
 }
 
 pub fn pd_ctl() -> Result<PathBuf> {
-    find("pd-client", "pd-ctl")
+    find(PD_CTL.0, PD_CTL.1)
 }
 
 /// Runs `pd-ctl` with these arguments and without the caller's `PD_ADDR`.
@@ -48,28 +55,37 @@ pub fn find(package: &str, name: &str) -> Result<PathBuf> {
     let here = std::env::current_exe().context("finding this program")?;
     // target/<profile>/playground, or target/<profile>/deps/<test>.
     let directory = here.ancestors().skip(1).find(|path| !path.ends_with("deps")).context("no directory")?;
-    build_for_cargo_test(package, name, directory)?;
+    build_for_cargo_test((package, name), directory)?;
     let program = directory.join(name);
     ensure!(program.is_file(), "{} is missing. Build it with: cargo build -p {package}", program.display());
     Ok(program)
 }
 
 /// `cargo test` and `cargo run` build only the programs of their own package, so the others would be missing
-/// or outdated. The Makefile builds all of them before it starts nextest or a tool.
-fn build_for_cargo_test(package: &str, name: &str, directory: &Path) -> Result<()> {
+/// or outdated. The Makefile builds all of them before it starts nextest or a tool. The first call builds the
+/// whole product, because a later build would use up a deadline of the running test.
+fn build_for_cargo_test(wanted: Program<'_>, directory: &Path) -> Result<()> {
     let variable = std::env::var_os;
-    let Some(cargo) = variable("CARGO").filter(|_| variable("NEXTEST").is_none()) else { return Ok(()) };
+    let (Some(cargo), Some(own), None) = (variable("CARGO"), variable("CARGO_PKG_NAME"), variable("NEXTEST"))
+    else {
+        return Ok(());
+    };
     let mut built = BUILT.lock();
-    if variable("CARGO_PKG_NAME").is_none_or(|own| own == package) || built.contains(name) {
+    let mut missing = BTreeSet::from([wanted, PD_SERVER, STORE, PD_CTL]);
+    missing.retain(|(package, name)| own != *package && !built.contains(*name));
+    if missing.is_empty() {
         return Ok(());
     }
     let profile = directory.file_name().filter(|profile| *profile != "debug").unwrap_or("dev".as_ref());
-    let target = name.strip_prefix("examples/").map_or(["--bin", name], |example| ["--example", example]);
     let mut command = Command::new(cargo);
-    command.args(["build", "-p", package]).args(target).arg("--profile").arg(profile);
+    command.args(["build", "--profile"]).arg(profile);
+    for &(package, name) in &missing {
+        let target = name.strip_prefix("examples/").map_or(["--bin", name], |example| ["--example", example]);
+        command.args(["-p", package]).args(target);
+    }
     command.arg("--target-dir").arg(directory.with_file_name("")).current_dir(env!("CARGO_MANIFEST_DIR"));
     let output = command.output().context("running cargo")?;
-    ensure!(output.status.success(), "building {name}: {}", printed(&output));
-    built.insert(name.to_owned());
+    ensure!(output.status.success(), "building {missing:?}: {}", printed(&output));
+    built.extend(missing.iter().map(|(_, name)| (*name).to_owned()));
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use testkit::cluster::Member;
+use testkit::cluster::{Member, binaries};
 use testkit::real::{FAILOVER, STORE_AWAY, Scenario, Sql};
 use testkit::usage;
 use tokio::time::sleep;
@@ -19,9 +19,8 @@ const CALM: Duration = Duration::from_secs(120);
 /// Long enough for a store to count as disconnected.
 const OUTAGE: Duration = Duration::from_secs(30);
 const ROWS: u64 = 256;
-/// The peak of the last quarter may exceed that of the second by this factor. Steady growth from nothing
-/// would double it.
-const GROWTH_MAX: f64 = 1.25;
+/// The peak of the last quarter may exceed that of the second by this factor.
+const GROWTH_MAX: f64 = 1.1;
 const RESOURCES: [&str; 4] = ["bytes of memory", "bytes in files", "threads", "descriptors"];
 
 #[derive(Clone, Copy, Debug)]
@@ -43,10 +42,16 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
         std::env::var("MINUTES").map_or(Ok(USUAL_MINUTES), |text| text.parse()).context("MINUTES")?;
     let mut scenario = Scenario::start(3, 4).await?;
     scenario.pd.run("config set split-merge-interval 1m").await?;
-    let (start, mut samples) = (Instant::now(), Vec::new());
+    let (start, mut samples, mut not_ok) = (Instant::now(), Vec::new(), Vec::new());
     for (round, fault) in FAULTS.into_iter().cycle().enumerate() {
         lead(&scenario, 0).await?;
         load(scenario.sql(), round).await?;
+        // The scenario's own samples tolerate `TIMESTAMPS_PAUSED` after a failover.
+        let status = binaries::printed(&scenario.pd.output("status").await?);
+        if !status.starts_with("ok ") {
+            eprintln!("{status}");
+            not_ok.push(round);
+        }
         let sample = resources(&scenario.group.members()[0])?;
         eprintln!(
             "minute {}: {:?}",
@@ -62,8 +67,9 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
         scenario.progress().await?;
         scenario.healthy().await?;
     }
-    ensure_level(&samples)?;
-    scenario.finish().await
+    scenario.finish().await?;
+    ensure!(not_ok.is_empty(), "the status was not ok at the end of rounds {not_ok:?}");
+    ensure_level(&samples)
 }
 
 /// Creates and splits a table, keeps another part of it busy than in the last round, and drops it.

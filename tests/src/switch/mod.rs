@@ -311,7 +311,8 @@ pub async fn after_an_upgrade(program: PathBuf, released: &Path, replaced: usize
         sites.stop_old(index).await?;
         sites.process(index).start_mut().program = released.to_owned();
         sites.process(index).start()?;
-        sites.wait_for_ping(index).await?;
+        // Version 0.3 is not ready before a store reports, and this one never does.
+        sites.wait_for_route(index, "pd/ping").await?;
     }
     // Until most members are replaced, that release rejects etcd's API.
     write_after_fence(&sites.url(if replaced == 1 { 2 } else { 0 }), "/before", Some("1")).await?;

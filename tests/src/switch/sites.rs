@@ -160,11 +160,13 @@ impl Sites {
 
     /// The two checks of tiup after a restart.
     pub async fn wait_for_ping(&self, index: usize) -> Result<()> {
-        for route in ["pd/ping", "pd/api/v2/ready"] {
-            let url = format!("{}/{route}", self.url(index));
-            let passed = eventually(route, TIMEOUT, async || http::get(&url).await).await;
-            passed.map_err(|error| error.context(self.cluster.members()[index].process().log_tail()))?;
-        }
-        Ok(())
+        self.wait_for_route(index, "pd/ping").await?;
+        self.wait_for_route(index, "pd/api/v2/ready").await
+    }
+
+    pub async fn wait_for_route(&self, index: usize, route: &str) -> Result<()> {
+        let url = format!("{}/{route}", self.url(index));
+        let passed = eventually(route, TIMEOUT, async || http::get(&url).await.map(drop)).await;
+        passed.map_err(|error| error.context(self.cluster.members()[index].process().log_tail()))
     }
 }

@@ -2,7 +2,7 @@
 //! that was served before the request was sent.
 //!
 //! The checker needs little memory. Each request remembers the highest response at its beginning, its floor,
-//! and an respond at or below the floor is an error. So only responses above the lowest floor of the open
+//! and a response at or below the floor is an error. So only responses above the lowest floor of the open
 //! requests can still be repeated unnoticed, and only those are kept.
 
 use std::collections::BTreeMap;

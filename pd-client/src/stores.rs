@@ -78,7 +78,7 @@ impl Client {
     }
 
     /// Sends what the peers of a store have. PD asks for it while it recovers Regions that have lost their
-    /// majority. The respond may have the next plan.
+    /// majority. The response may have the next plan.
     pub async fn report_peers(
         &self,
         store_id: u64,

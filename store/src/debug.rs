@@ -1,5 +1,5 @@
 //! The gRPC service `debugpb.Debug`, as far as `pd-ctl recover` needs it. TiKV also serves it on the address
-//! for clients. The responds come from this store alone, so they need neither PD nor other stores.
+//! for clients. The responses come from this store alone, so they need neither PD nor other stores.
 
 use std::io;
 use std::sync::Arc;

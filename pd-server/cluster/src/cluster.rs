@@ -357,7 +357,7 @@ fn spawn_owner(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(failed)?;
     let work = move || {
         // The leader term ends with this thread, whatever the cause: a member without an owner must not
-        // continue to response.
+        // continue to respond.
         let guard = over.clone().drop_guard();
         let planner = runtime.block_on(owner.run(requests, heartbeats, over));
         loan.give_back(planner.into_regions());

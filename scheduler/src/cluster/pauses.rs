@@ -7,7 +7,7 @@ use std::fmt;
 use super::SchedulerName;
 use crate::model::Time;
 
-/// The checkers that this PD implements.
+/// The checkers that pd-rs implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CheckerName {
     /// Ends joint states that belong to no operator.

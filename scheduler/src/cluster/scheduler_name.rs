@@ -11,7 +11,7 @@ use crate::operator::OperatorKind;
 /// configuration, the kind of the operators, and whether a new cluster has the scheduler.
 macro_rules! schedulers {
     ($($(#[$doc:meta])* $scheduler:ident: $name:literal, $kind:literal, $operators:ident, $is_default:literal;)*) => {
-        /// The schedulers that this PD implements.
+        /// The schedulers that pd-rs implements.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum SchedulerName {
             $($(#[$doc])* $scheduler,)*

@@ -146,7 +146,7 @@ async fn a_read_waits_for_the_next_leader_and_a_write_says_what_is_known() -> Re
             let (status, text) = http::request(Method::POST, &url).await?;
             let text = String::from_utf8_lossy(&text).into_owned();
             // The request is repeated while the transferee lags behind. If the member did not wait for the
-            // leader's respond, the check below fails.
+            // leader's response, the check below fails.
             ensure!(status.is_success() || text.contains("before it responded"), "{status} {text}");
             Ok(text)
         });

@@ -26,7 +26,7 @@ pub async fn figure(plan: &BenchPlan) -> Result<Option<Figure>> {
 }
 
 /// Kills the leader with `kill -9` five times and returns the median time between the last response before
-/// and the first respond after a kill, in milliseconds. One request is in flight at a time.
+/// and the first response after a kill, in milliseconds. One request is in flight at a time.
 async fn median_gap_ms(plan: &BenchPlan) -> Result<f64> {
     let mut cluster = plan.prepare(Setup::new(3, 0))?;
     cluster.start_members()?;

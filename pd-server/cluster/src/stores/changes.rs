@@ -254,8 +254,8 @@ impl StoreChanges {
     }
 
     /// Handles the result of the current proposal, and returns a durable change. The caller publishes it and
-    /// responds the waiting requests. `false` means that the configuration changed meanwhile, and the change
-    /// is proposed again.
+    /// responds to the waiting requests. `false` means that the configuration changed meanwhile, and the
+    /// change is proposed again.
     ///
     /// If a tombstone could not be written, `records` notes the failure with the time `now_ns`, so that
     /// people learn why a removal does not end. The write is repeated later.

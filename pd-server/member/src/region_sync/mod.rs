@@ -3,7 +3,7 @@
 //!
 //! There is one index, and it has one owner at a time. While another member leads, [`follow`] keeps the index
 //! up to date. While this member leads, its planner has the index and gives it back at the end. A thread
-//! writes changes to a `file`(mod@file).
+//! writes changes to a `file`.
 
 mod codec;
 mod file;

@@ -25,7 +25,7 @@ async fn status(host: &Host) -> Result<String> {
     Ok(binaries::printed(&host.pd()?.output("-o json status").await?))
 }
 
-/// Waits until exactly the members that tiup knows are healthy, and all of them are this PD.
+/// Waits until exactly the members that tiup knows are healthy, and all of them run pd-rs.
 async fn all_members_are_ours(host: &Host) -> Result<()> {
     let (pd, count) = (host.pd()?, host.members()?.len());
     eventually("healthy members", TIMEOUT, async || {

@@ -141,7 +141,7 @@ pub(super) async fn members(session: &Session) -> Result<Vec<String>, Failure> {
 }
 
 /// Sends a request to each member, for data that only this member has. A member that does not respond must
-/// not hide the responds of the others. So the second list names the missing members, with the reasons.
+/// not hide the responses of the others. So the second list names the missing members, with the reasons.
 pub(super) async fn ask_members<T: DeserializeOwned>(
     session: &Session,
     path: &str,

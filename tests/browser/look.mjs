@@ -1,4 +1,4 @@
-// Takes screenshots of the page with canned answers, for developers: node tests/browser/look.mjs [folder] [scene] [view...]
+// Takes screenshots of the page with canned responses, for developers: node tests/browser/look.mjs [directory] [scene] [view...]
 // A scene is one of scenes.mjs, or an incident of incidents.mjs such as `drain-1000`.
 import { mkdirSync } from "node:fs";
 import { fixture } from "./fixture.mjs";
@@ -7,8 +7,8 @@ import { go } from "./watch.mjs";
 
 const VIEWS = ["overview", "events", "stores", "store/4", "operators", "region/77", "keys", "rules", "members"];
 
-const folder = process.argv[2] ?? "target/look";
-mkdirSync(folder, { recursive: true });
+const directory = process.argv[2] ?? "target/look";
+mkdirSync(directory, { recursive: true });
 const server = await fixture(process.argv[3] ?? "degraded");
 const browser = await launch();
 for (const [width, scheme] of [
@@ -25,7 +25,7 @@ for (const [width, scheme] of [
   for (const place of process.argv.length > 4 ? process.argv.slice(4) : VIEWS) {
     await go(page, place);
     await page.waitForTimeout(300);
-    await page.screenshot({ path: `${folder}/${place.replace(/\W+/g, "-")}-${width}-${scheme}.png`, fullPage: true });
+    await page.screenshot({ path: `${directory}/${place.replace(/\W+/g, "-")}-${width}-${scheme}.png`, fullPage: true });
   }
   await context.close();
 }

@@ -12,7 +12,7 @@ const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.mi
 export const TIMEOUT_MS = 120_000;
 const POLL_MS = 50;
 
-/** Folder of the screenshots. */
+/** Directory of the screenshots. */
 export const SHOTS = fileURLToPath(new URL("../../target/browser", import.meta.url));
 mkdirSync(SHOTS, { recursive: true });
 

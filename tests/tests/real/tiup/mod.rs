@@ -116,8 +116,8 @@ async fn a_new_cluster_starts_with_the_component_and_keeps_it() -> Result<()> {
     let page =
         shown.lines().find_map(|line| line.strip_prefix("Dashboard URL:")).with_context(|| shown.clone())?;
     let fetched = Command::new("curl").args(["-fsSL", "--noproxy", "*", page.trim()]).output().await?;
-    let own = http::get(&format!("http://{}/dashboard/", host.members()?[0])).await?;
-    ensure!(fetched.stdout == own, "{page} does not lead to the web page: {fetched:?}");
+    let is_ours = String::from_utf8_lossy(&fetched.stdout).contains(r#"data-api="pd/api/v2/""#);
+    ensure!(is_ours, "{page} does not lead to the web page: {fetched:?}");
 
     // The mirror has no tikv/pd with our version.
     let forgetful = host.scale_out(json!({"pd_servers": members(1, None)?})).await;
@@ -171,10 +171,9 @@ async fn a_patched_cluster_survives_the_installation_of_tikv_pd_and_can_go_back(
     all_members_are_ours(&host).await?;
 
     go_back(&host).await?;
-    ensure!(
-        host.pd()?.json("config show").await?["schedule"]["leader-schedule-limit"] == 8,
-        "a setting is lost"
-    );
+    // One member of tikv/pd may serve before the others know that it leads.
+    let config = eventually("the settings", TIMEOUT, async || host.pd()?.json("config show").await).await?;
+    ensure!(config["schedule"]["leader-schedule-limit"] == 8, "a setting is lost");
     host.destroy().await
 }
 

@@ -19,9 +19,11 @@ const CALM: Duration = Duration::from_secs(120);
 /// Long enough for a store to count as disconnected.
 const OUTAGE: Duration = Duration::from_secs(30);
 const ROWS: u64 = 256;
-/// The peak of the last quarter may exceed that of the second by this factor.
-const GROWTH_MAX: f64 = 1.1;
-const RESOURCES: [&str; 4] = ["bytes of memory", "bytes in files", "threads", "descriptors"];
+/// Each resource, and by how much its peak in the last quarter may exceed that in the second. The files
+/// cannot level off yet, because at this load the Raft log takes days to reach the size at which it is
+/// purged.
+const RESOURCES: [(&str, u64); 4] =
+    [("bytes of memory", 10 << 20), ("bytes in files", 10 << 20), ("threads", 3), ("descriptors", 6)];
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -45,6 +47,7 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
     let (start, mut samples, mut not_ok) = (Instant::now(), Vec::new(), Vec::new());
     for (round, fault) in FAULTS.into_iter().cycle().enumerate() {
         lead(&scenario, 0).await?;
+        scenario.healthy().await?;
         load(scenario.sql(), round).await?;
         // The scenario's own samples tolerate `TIMESTAMPS_PAUSED` after a failover.
         let status = binaries::printed(&scenario.pd.output("status").await?);
@@ -56,7 +59,7 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
         eprintln!(
             "minute {}: {:?}",
             start.elapsed().as_secs() / 60,
-            RESOURCES.iter().zip(sample).collect::<Vec<_>>()
+            RESOURCES.iter().map(|(name, _)| name).zip(sample).collect::<Vec<_>>()
         );
         samples.push(sample);
         if start.elapsed().as_secs() >= minutes * 60 {
@@ -127,6 +130,7 @@ async fn cause(scenario: &mut Scenario, fault: Fault, round: usize) -> Result<()
 
 async fn lead(scenario: &Scenario, member: usize) -> Result<()> {
     let name = scenario.group.members()[member].name();
+    scenario.expect(FAILOVER);
     scenario
         .until(&format!("{name} to lead"), async || {
             if scenario.pd_leader().await? != member {
@@ -159,11 +163,11 @@ fn size(directory: &Path) -> Result<u64> {
 fn ensure_level(samples: &[[u64; 4]]) -> Result<()> {
     let quarter = samples.len() / 4;
     ensure!(quarter > 0, "{} rounds are too few to judge", samples.len());
-    for (index, name) in RESOURCES.iter().enumerate() {
+    for (index, (name, growth_max)) in RESOURCES.iter().enumerate() {
         let peak =
             |from: usize| samples[from..][..quarter].iter().map(|sample| sample[index]).max().unwrap_or(0);
         let (early, late) = (peak(quarter), peak(samples.len() - quarter));
-        ensure!(late as f64 <= early as f64 * GROWTH_MAX, "the {name} have grown from {early} to {late}");
+        ensure!(late <= early + growth_max, "the {name} have grown from {early} to {late}");
     }
     Ok(())
 }

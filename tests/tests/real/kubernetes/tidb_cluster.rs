@@ -143,6 +143,9 @@ async fn switched_cluster(operator: Operator) -> Result<()> {
     cluster.change("a rolling update", NEXT, 3).await?;
     cluster.change("a scale-out", NEXT, 5).await?;
     cluster.change("a scale-in", NEXT, 3).await?;
+    // This makes clients read the member list. They may otherwise know only the member that is lost next.
+    pd().run("member leader resign").await?;
+    cluster.serves("a change of leader", NEXT, 3).await?;
     cluster.lose_a_volume().await?;
     delete_pods(MEMBERS, "--force").await?;
     cluster.serves("a restart of all members", NEXT, 3).await?;

@@ -128,7 +128,7 @@ async fn level_of(session: &Session, member: &str, level: &Value) -> Result<(), 
     Err(Failure::refused(reply.status, words))
 }
 
-/// One client address of each member. Any member ca response to this, even without a leader.
+/// One client address of each member. Any member can respond to this, even without a leader.
 pub(super) async fn members(session: &Session) -> Result<Vec<String>, Failure> {
     let response = ApiRequest::get("/pd/api/v1/health")
         .with_error_prefix("Failed to get members: ")

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use input::number_text::grouped;
 use testkit::cluster::{Cluster, eventually, stores_up};
 
 use super::REPLICAS;
@@ -16,7 +17,6 @@ use super::schedule::Fault;
 use super::screen::Screen;
 use super::start::Up;
 use super::summary::Summary;
-use super::table::grouped;
 
 /// Only gaps within this time after a fault count as caused by it.
 const AFTERMATH: Duration = Duration::from_secs(20);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use input::number_text::grouped;
 use pd_client::Client;
 use testkit::cluster::{Cluster, Member, PreferredPorts, Setup, TIMEOUT, eventually};
 
@@ -11,7 +12,6 @@ use super::cluster_view::ClusterPoller;
 use super::load::{self, ClientLoad};
 use super::probes::Probes;
 use super::screen::Screen;
-use super::table::grouped;
 use super::{REPLICAS, load::KEYS_EACH, load::WRITERS, zones};
 
 /// The usual ports of PD and TiKV.

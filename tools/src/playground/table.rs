@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use input::number_text::grouped;
 use proto::metapb::StoreState;
 
 use super::cluster_view::View;
@@ -122,30 +123,10 @@ fn bar(part: usize, whole: usize) -> String {
     "#".repeat(full) + &".".repeat(BAR - full)
 }
 
-/// Formats a number with commas between thousands.
-pub fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (i, digit) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::playground::cluster_view::StoreView;
-
-    #[test]
-    fn thousands_are_grouped() {
-        for (number, text) in [(0, "0"), (999, "999"), (1_000, "1,000"), (12_345_678, "12,345,678")] {
-            assert_eq!(grouped(number), text);
-        }
-    }
 
     #[test]
     fn the_table_reads_like_this() {

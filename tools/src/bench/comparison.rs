@@ -76,7 +76,7 @@ fn compared(other: &Side, this: &Side) -> Vec<Compared> {
             && all.iter().all(|known| known.name != name)
         {
             let is_lost = verdict(target, theirs, ours).contains("worse");
-            all.push(Compared { name, ours: short(ours.median), theirs: short(theirs.median), is_lost });
+            all.push(Compared { name, ours: ours.median, theirs: theirs.median, is_lost });
         }
     }
     all

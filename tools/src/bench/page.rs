@@ -4,6 +4,9 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use input::number_text::grouped;
+
+use super::report::short;
 
 /// The figures that are always shown, with their descriptions.
 const ROWS: [(&str, &str); 16] = [
@@ -28,11 +31,11 @@ const ROWS: [(&str, &str); 16] = [
 const README_ROWS: usize = 4;
 const HEADER: &str = "| | pd-rs | tikv/pd |\n|---|---:|---:|\n";
 
-/// The medians of one figure, as text.
+/// The medians of one figure.
 pub(super) struct Compared {
     pub name: &'static str,
-    pub ours: String,
-    pub theirs: String,
+    pub ours: f64,
+    pub theirs: f64,
     pub is_lost: bool,
 }
 
@@ -53,7 +56,7 @@ pub(super) fn write(figures: &[Compared]) -> Result<()> {
 fn rows(figures: &[Compared]) -> Result<Vec<String>> {
     let row = |label: &str, figure: &Compared| {
         let mark = if figure.is_lost { "**" } else { "" };
-        format!("| {label} | {} | {mark}{}{mark} |\n", figure.ours, figure.theirs)
+        format!("| {label} | {} | {mark}{}{mark} |\n", in_full(figure.ours), in_full(figure.theirs))
     };
     let mut rows = Vec::new();
     for (name, label) in ROWS {
@@ -63,6 +66,17 @@ fn rows(figures: &[Compared]) -> Result<Vec<String>> {
     let lost = figures.iter().filter(|it| it.is_lost && ROWS.iter().all(|(name, _)| *name != it.name));
     rows.extend(lost.map(|figure| row(&format!("`{}`", figure.name), figure)));
     Ok(rows)
+}
+
+/// Like [`short`], but without `k` and `M`, which are confusing beside a unit such as ms.
+fn in_full(value: f64) -> String {
+    let step = match value {
+        1e6.. => 1e4,
+        1e4.. => 1e2,
+        1e3.. => 1.0,
+        _ => return short(value),
+    };
+    grouped(((value / step).round() * step) as u64)
 }
 
 fn with_table(page: &str, rows: &[String]) -> Option<String> {
@@ -77,12 +91,12 @@ mod tests {
 
     #[test]
     fn a_lost_figure_is_always_shown_and_a_missing_one_is_an_error() {
-        let figure = |name, is_lost| Compared { name, ours: "2".into(), theirs: "1".into(), is_lost };
+        let figure = |name, is_lost| Compared { name, ours: 12_549.0, theirs: 1.0, is_lost };
         let mut figures: Vec<Compared> = ROWS.iter().map(|(name, _)| figure(name, false)).collect();
         figures.extend([figure("won", false), figure("lost", true)]);
         let rows = rows(&figures).unwrap();
         let page = with_table(&format!("a\n\n{HEADER}| old | 1 | 1 |\n\nb\n"), &rows[ROWS.len()..]);
-        assert_eq!(page.unwrap(), format!("a\n\n{HEADER}| `lost` | 2 | **1** |\n\nb\n"));
+        assert_eq!(page.unwrap(), format!("a\n\n{HEADER}| `lost` | 12,500 | **1.00** |\n\nb\n"));
         assert!(super::rows(&figures[1..]).is_err());
     }
 }

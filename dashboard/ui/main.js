@@ -183,7 +183,7 @@ function bar() {
   );
   effect(() => {
     const since = status() === "unknown" ? ` since ${dataOf()}` : "";
-    document.title = `${status()}${since} · ${title.value} · placement driver`;
+    document.title = `${status()}${since} · ${title.value} · pd-rs`;
   });
   effect(() => {
     const [path, colour] = ICONS[status()] ?? ICONS.unknown;

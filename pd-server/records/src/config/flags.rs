@@ -10,8 +10,8 @@ use input::Generate;
 
 use super::Stated;
 
-/// A placement driver for TiKV: allocates timestamps and IDs, tracks where every Region is, and schedules
-/// replicas.
+/// pd-rs, a placement driver for TiKV: allocates timestamps and IDs, tracks where every Region is, and
+/// schedules replicas.
 ///
 /// Without flags, it starts a single-member group on 127.0.0.1:2379 and keeps its data in ./default.<name>.
 /// Flags override the configuration file.

@@ -60,13 +60,13 @@ impl Lease {
     /// Grants the lease to `term` until the given time. A lease of another term ends first.
     pub(crate) fn grant(&self, term: u64, until: BootTime, now: BootTime) {
         let before = self.until_ns.load(Ordering::Relaxed);
-        let goes_on = self.term.load(Ordering::Relaxed) == term;
-        if !goes_on {
+        let is_same_term = self.term.load(Ordering::Relaxed) == term;
+        if !is_same_term {
             self.void();
         } else if before <= now.0 {
             self.lapses.fetch_add(1, Ordering::Relaxed);
         }
-        if !goes_on || until.0 > before {
+        if !is_same_term || until.0 > before {
             self.renewed_ns.store(now.0, Ordering::Relaxed);
         }
         self.until_ns.store(until.0, Ordering::Release);

@@ -58,7 +58,7 @@ impl Listening {
     }
 
     /// Whether the member must go on listening.
-    pub fn goes_on(&self, now: BootTime, mut other_voters: impl Iterator<Item = u64>) -> bool {
+    pub fn should_continue(&self, now: BootTime, mut other_voters: impl Iterator<Item = u64>) -> bool {
         now < self.shortest
             || now < self.longest && !self.has_leader && !other_voters.all(|id| self.leaderless.contains(&id))
     }
@@ -140,23 +140,24 @@ mod tests {
     fn a_member_with_a_leader_listens_for_one_election_timeout() {
         let mut listening = listening();
         listening.leader_found();
-        let goes_on = |ms| listening.goes_on(at(ms), [2, 3].into_iter());
-        assert!(goes_on(1_302));
-        assert!(!goes_on(1_303));
+        let should_continue = |ms| listening.should_continue(at(ms), [2, 3].into_iter());
+        assert!(should_continue(1_302));
+        assert!(!should_continue(1_303));
     }
 
     #[test]
     fn a_member_without_a_leader_listens_until_all_other_voters_have_said_that_they_know_none() {
         let mut listening = listening();
-        let goes_on = |listening: &Listening, ms| listening.goes_on(at(ms), [2, 3].into_iter());
-        assert!(goes_on(&listening, 2_211));
-        assert!(!goes_on(&listening, 2_212), "4 election timeouts are the limit");
+        let should_continue =
+            |listening: &Listening, ms| listening.should_continue(at(ms), [2, 3].into_iter());
+        assert!(should_continue(&listening, 2_211));
+        assert!(!should_continue(&listening, 2_212), "4 election timeouts are the limit");
         listening.voter_is_leaderless(2, listening.started_ns());
         listening.voter_is_leaderless(3, 7);
-        assert!(goes_on(&listening, 1_400), "member 3 has responded to an earlier start");
+        assert!(should_continue(&listening, 1_400), "member 3 has responded to an earlier start");
         listening.voter_is_leaderless(3, listening.started_ns());
-        assert!(goes_on(&listening, 1_302), "what it granted before may still be relied on");
-        assert!(!goes_on(&listening, 1_303));
+        assert!(should_continue(&listening, 1_302), "what it granted before may still be relied on");
+        assert!(!should_continue(&listening, 1_303));
     }
 
     #[test]

@@ -107,7 +107,7 @@ impl Group {
 
     pub(super) fn listens(&self, env: &Env) -> bool {
         let other_voters = self.membership.other_voters();
-        self.listening.as_ref().is_some_and(|listening| listening.goes_on(env.now, other_voters))
+        self.listening.as_ref().is_some_and(|listening| listening.should_continue(env.now, other_voters))
     }
 
     fn announce_start(&self, env: &Env) {

@@ -70,7 +70,7 @@ impl TimestampClient {
     }
 
     /// Waits for [`TIMESTAMPS`] further timestamps.
-    async fn goes_on(&self) -> Result<()> {
+    async fn progress(&self) -> Result<()> {
         let before = self.taken.load(Relaxed);
         eventually("timestamps go on", TIMEOUT, async || {
             ensure!(!self.task.is_finished(), "the taker has ended");
@@ -106,7 +106,7 @@ async fn a_panic_in_each_route_leaves_timestamps_alone() -> Result<()> {
         let (status, body) = http::request(Method::GET, &format!("{url}{path}?panic=now")).await?;
         ensure!(status == StatusCode::INTERNAL_SERVER_ERROR, "{path}: {status}: {body:?}");
         ensure!(String::from_utf8_lossy(&body).contains("INTERNAL"), "{path}: {body:?}");
-        taker.goes_on().await?;
+        taker.progress().await?;
         http::get(&format!("{url}/pd/api/v2/member")).await?;
     }
     let (status, _) = http::request(Method::GET, &format!("{url}/pd/api/v2/member?panic=later")).await?;
@@ -221,7 +221,7 @@ async fn fifty_pages_and_two_hundred_calls_leave_timestamps_going() -> Result<()
         Ok(())
     })
     .await?;
-    taker.goes_on().await?;
+    taker.progress().await?;
     let count = pages.close().await?;
     println!(
         "{} events, {} responses, {} told to come again, {} timestamps meanwhile",
@@ -307,7 +307,7 @@ async fn shown_by_a_follower(cluster: &Cluster, leader: usize, follower: usize) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_goes_on_where_it_was_or_says_resync() -> Result<()> {
+async fn a_stream_progress_where_it_was_or_says_resync() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 1)).await?;
     let url = cluster.member(0).client_url();
     let mut events = Events::open(&url, "stores", None).await?;

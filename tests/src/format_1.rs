@@ -1,5 +1,5 @@
 //! Data directories of format 1. `tests/data/format-1.tar.gz` holds the directories of a member and its
-//! store. The programs of commit b0994f7 wrote them and were stopped with SIGTERM.
+//! store. The programs of version 0.1 wrote them and were stopped with SIGTERM.
 
 use std::path::Path;
 use std::process::Command;

@@ -32,7 +32,7 @@ async fn directories_of_format_1_open_whole() -> Result<()> {
     cluster.passed()
 }
 
-/// The programs of commit b0994f7 wrote the directories of three members and three stores, and were ended
+/// The programs of version 0.1 wrote the directories of three members and three stores, and were ended
 /// with SIGKILL. For their last start, the clock of the members was 100 years ahead. So only the stored bound
 /// keeps timestamps rising.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -95,7 +95,7 @@ async fn a_killed_group_of_format_1_opens_whole() -> Result<()> {
     cluster.passed()
 }
 
-/// The programs of commit 2a8ad10d wrote the directories of three members and three stores, and were killed
+/// The programs of version 0.2 wrote the directories of three members and three stores, and were killed
 /// with SIGKILL right after they had saved a snapshot. `format-2.jsonl` has their responses to requests that
 /// read the whole state.
 ///

@@ -1,4 +1,4 @@
-//! Members of this version and of the released one, commit 2a8ad10d, must accept each other's handshakes.
+//! Members of this version and of version 0.2 must accept each other's handshakes.
 //!
 //! `released-handshakes.json` was recorded from a group of that version, which `pd-1` to `pd-3` began and
 //! `pd-4` joined. It has the `member.json` of `pd-1`, the handshakes of three members, and the notice that

@@ -126,9 +126,11 @@ async fn screenshot_for_the_readme() -> Result<()> {
                 .await?;
         ensure!(status.is_success(), "{status} {text}");
     }
-    let writers = Writers::start(&cluster.endpoints(), WritePlan { keys_each: 1_000, ..PLAN }).await?;
+    // Each writer goes through its keys in order, so a single one would be a wandering hot spot.
+    let plan = WritePlan { writers: 32, keys_each: 32, ..PLAN };
+    let writers = Writers::start(&cluster.endpoints(), plan).await?;
     writers.go_on(5 * WRITES).await?;
-    writers.slow_down(PAUSE / 10);
+    writers.slow_down(PAUSE);
     well(&cluster).await?;
     let mut node = script(&directory, "screenshot.mjs");
     node.arg(page(url));

@@ -23,7 +23,8 @@ pub struct View {
     /// Number of running operators. `None` if the request for them failed.
     pub operators: Option<usize>,
     pub regions: usize,
-    /// Regions with a leader and the wanted number of voters, none of them down or pending.
+    /// Regions with a leader and the wanted number of voters, none of them down, pending or on a
+    /// disconnected store.
     pub complete: usize,
     /// The error of the last update, if it failed.
     pub stale: Option<String>,
@@ -34,6 +35,7 @@ pub struct StoreView {
     pub address: String,
     pub state: StoreState,
     pub has_sent_heartbeat: bool,
+    pub is_disconnected: bool,
     pub regions: usize,
     pub leaders: usize,
     pub used_bytes: u64,
@@ -112,26 +114,35 @@ async fn read(client: &Client, replicas: usize) -> Result<View> {
         };
         view.stores.insert(store.id, seen);
     }
-    let routes = client.scan_regions("", "", 0).await?;
-    view.regions = routes.len();
-    for route in &routes {
-        for peer in &route.region.peers {
-            view.stores.entry(peer.store_id).or_default().regions += 1;
-        }
-        if let Some(leader) = &route.leader {
-            view.stores.entry(leader.store_id).or_default().leaders += 1;
-        }
-        let healthy = route.down_peers.is_empty() && route.pending_peers.is_empty() && route.leader.is_some();
-        let voters = route.region.peers.iter().filter(|peer| peer.role() == proto::metapb::PeerRole::Voter);
-        view.complete += usize::from(healthy && voters.count() == replicas);
-    }
     if let Some(leader) = client.leader() {
         view.leader = leader.name;
-        // Term and operators come from the HTTP API of the leader. The view is useful without them, too.
+        // The view is useful even if the leader's HTTP API does not respond.
         let ask = async |path: &str| http::get_json(&format!("{}{path}", leader.address)).await.ok();
         let health = ask("/pd/api/v2/health").await;
         view.term = health.and_then(|health| health["term"].as_u64());
         view.operators = ask("/pd/api/v1/operators").await.and_then(|all| all.as_array().map(Vec::len));
+        let listed = ask("/pd/api/v1/stores").await.unwrap_or_default();
+        for store in listed["stores"].as_array().into_iter().flatten().map(|entry| &entry["store"]) {
+            if let Some(seen) = store["id"].as_u64().and_then(|id| view.stores.get_mut(&id)) {
+                seen.is_disconnected = matches!(store["state_name"].as_str(), Some("Disconnected" | "Down"));
+            }
+        }
+    }
+    let routes = client.scan_regions("", "", 0).await?;
+    view.regions = routes.len();
+    for route in &routes {
+        let mut healthy =
+            route.down_peers.is_empty() && route.pending_peers.is_empty() && route.leader.is_some();
+        for peer in &route.region.peers {
+            let store = view.stores.entry(peer.store_id).or_default();
+            store.regions += 1;
+            healthy &= !store.is_disconnected;
+        }
+        if let Some(leader) = &route.leader {
+            view.stores.entry(leader.store_id).or_default().leaders += 1;
+        }
+        let voters = route.region.peers.iter().filter(|peer| peer.role() == proto::metapb::PeerRole::Voter);
+        view.complete += usize::from(healthy && voters.count() == replicas);
     }
     Ok(view)
 }

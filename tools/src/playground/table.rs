@@ -35,13 +35,14 @@ pub fn table(view: &View, numbers: &Numbers) -> Vec<String> {
     let most = view.stores.values().map(|store| store.regions).max().unwrap_or(0);
     for (id, store) in &view.stores {
         let state = match store.state {
-            StoreState::Up if store.has_sent_heartbeat => "Up",
-            StoreState::Up => "starting",
+            StoreState::Up if !store.has_sent_heartbeat => "starting",
+            StoreState::Up if store.is_disconnected => "disconnected",
+            StoreState::Up => "Up",
             StoreState::Offline => "draining",
             StoreState::Tombstone => "removed",
         };
         lines.push(format!(
-            "store {id:<4} {state:<9} {:>4} regions {:>4} leaders  [{}]  {}",
+            "store {id:<5} {state:<12} {:>4} regions {:>4} leaders  [{}]  {}",
             store.regions,
             store.leaders,
             bar(store.regions, most),
@@ -52,7 +53,7 @@ pub fn table(view: &View, numbers: &Numbers) -> Vec<String> {
     let page = &numbers.page;
     lines.push(format!("Open    {page}/dashboard/      API docs {page}/pd/api/v2/docs"));
     lines.push(format!(
-        "Try     target/debug/pd-ctl -u {page} top        the same with: status | why store 3"
+        "Try     target/debug/pd-ctl -u {page} top        the same with: status | why store zone=z1"
     ));
     let keys = "k: kill the PD leader | z: kill or restart zone z1 | d: drain a store | a: add one | q: stop";
     lines.push(format!("Press   {keys}"));
@@ -166,8 +167,14 @@ mod tests {
             lines[1],
             "PD   pd-1 down  pd-2 LEADER term 3  pd-3 follower   timestamps 21,240/s p99 0.4 ms  ids 420/s"
         );
-        assert_eq!(lines[2], "store 1    Up          31 regions   11 leaders  [#####.....]  127.0.0.1:20160");
-        assert_eq!(lines[3], "store 4    draining    62 regions   11 leaders  [##########]  127.0.0.1:20160");
+        assert_eq!(
+            lines[2],
+            "store 1     Up             31 regions   11 leaders  [#####.....]  127.0.0.1:20160"
+        );
+        assert_eq!(
+            lines[3],
+            "store 4     draining       62 regions   11 leaders  [##########]  127.0.0.1:20160"
+        );
         assert_eq!(
             lines[4],
             "MENDING 40 of 42 regions have all 3 replicas   operators 2   load 4,130/s  errors 0"
@@ -175,5 +182,7 @@ mod tests {
         view.complete = 42;
         view.operators = None;
         assert_eq!(table(&view, &numbers)[4], "OK      42 regions, all 3 replicas   load 4,130/s  errors 0");
+        view.stores.entry(1).or_default().is_disconnected = true;
+        assert!(table(&view, &numbers)[2].starts_with("store 1     disconnected   31 regions"));
     }
 }

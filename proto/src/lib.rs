@@ -12,12 +12,13 @@
 pub mod codec;
 mod headers;
 pub mod methods;
-mod permit;
 
 pub use headers::{RequestWithHeader, ResponseWithHeader};
-pub use permit::Permit;
 
 include!(concat!(env!("OUT_DIR"), "/mod.rs"));
 
 /// The compiled descriptors of every file (a serialised `google.protobuf.FileDescriptorSet`).
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The record that allows the members of a tikv/pd to be replaced, below the root of the cluster.
+pub const PERMIT_PATH: &str = "switch/permit";

@@ -45,7 +45,7 @@ use crate::{Error, Result, header};
 pub use etcd::{FOR_TIKV_PD, for_tikv_pd, members_at};
 pub use hand_back::{RETURNED, Recipient, is_for_tikv_pd};
 pub use kind::{KINDS, Kind};
-pub use proto::Permit;
+pub use permit::Permit;
 
 /// Most bytes of one record, which must fit into a transaction of the new group. The label rule of a table
 /// with 8,192 partitions has about 810 KiB.

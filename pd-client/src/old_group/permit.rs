@@ -4,7 +4,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prost::Message;
-use proto::Permit;
+use proto::pdpb::Member;
 use tonic::Code;
 
 use super::{OldGroup, delete, put, refused, unchanged};
@@ -13,6 +13,26 @@ use crate::{Error, Result};
 /// With fewer members, the old group would lose its quorum with the first replaced one, and could not be
 /// fenced.
 const MEMBERS_MIN: usize = 3;
+
+/// Allows the members of a tikv/pd to be replaced in place. It is stored, so fields may be added but never
+/// changed.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Permit {
+    /// When it was given, in ms since 1970. This tells two switches of one cluster apart.
+    #[prost(uint64, tag = "1")]
+    pub given_ms: u64,
+    /// The ID of the cluster.
+    #[prost(uint64, tag = "2")]
+    pub cluster_id: u64,
+    /// The members of the old group.
+    #[prost(message, repeated, tag = "3")]
+    pub members: Vec<Member>,
+}
+
+impl Permit {
+    /// The path of its record, below the root of the cluster.
+    pub const PATH: &str = proto::PERMIT_PATH;
+}
 
 impl OldGroup {
     /// The permit that this group has, if any.

@@ -9,7 +9,6 @@ use std::ops::Range;
 use api::ClusterKeys;
 pub use api::KEYSPACES_MAX;
 use bytes::Bytes;
-use proto::Permit;
 
 /// The cluster ID: 8 bytes big-endian. This is the only key of PD outside `/pd/{cluster id}`.
 pub const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
@@ -307,10 +306,10 @@ impl Keys {
         self.under("gc/safe_point")
     }
 
-    /// The permit by which this group has replaced the members of a tikv/pd: protobuf [`Permit`]. tikv/pd
+    /// The permit by which this group has replaced the members of a tikv/pd: protobuf `Permit`. tikv/pd
     /// does not have the keys below `switch/`.
     pub fn switch_permit(&self) -> Bytes {
-        self.under(Permit::PATH)
+        self.under(proto::PERMIT_PATH)
     }
 
     /// Exists while the etcd of the replaced tikv/pd still serves clients. It has the revision of the fence

@@ -7,12 +7,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pd_client::old_group::{Holder, OldGroup, Timestamps};
+use pd_client::old_group::{Holder, OldGroup, Permit, Timestamps};
 use pd_kv::keys::{self, Keys};
 use pd_records::config::{Config, ServerUrl};
 use pd_records::tso::WallClock;
 use prost::Message;
-use proto::Permit;
 use proto::mvccpb::KeyValue;
 use tls::{Settings, Tls};
 use tokio::time::{Instant, sleep, timeout};

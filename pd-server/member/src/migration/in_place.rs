@@ -11,13 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use pd_client::old_group::{Holder, OldGroup, RETURNED};
+use pd_client::old_group::{Holder, OldGroup, Permit, RETURNED};
 use pd_kv::data_dir::{self, DataDir};
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Phase, StateView};
 use pd_records::config::{Config, InitialMember, ServerUrl};
 use prost::Message;
-use proto::Permit;
 use proto::pdpb::Member;
 use tls::{Tls, without_scheme};
 use tokio::time::sleep;

@@ -49,11 +49,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pd_client::old_group::OldGroup;
+use pd_client::old_group::{OldGroup, Permit};
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Compare, Kv, KvError, Op, Phase, StateView, Txn, Writer};
 use prost::Message;
-use proto::Permit;
 use proto::pdpb::Member;
 use tokio::time::{Instant, sleep};
 use tracing::warn;

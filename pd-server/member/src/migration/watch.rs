@@ -8,13 +8,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::join_all;
-use pd_client::old_group::{Holder, OldGroup, Timestamps};
+use pd_client::old_group::{Holder, OldGroup, Permit, Timestamps};
 use pd_kv::etcd::Etcd;
 use pd_kv::restore::skip_ids;
 use pd_kv::state::{Compare, KvError, Op, Phase, Txn, Writer};
 use pd_limits::Limits;
 use prost::Message;
-use proto::Permit;
 use proto::pdpb::Member;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tracing::debug;

@@ -62,11 +62,14 @@ soak: ## Run the real TiKV and TiDB under load and faults for two hours: REAL=DI
 	@$(BUILD) --bin pd-server --bin pd-ctl --test real
 	@REAL='$(or $(realpath $(REAL)),$(REAL))' $(NEXTEST) --test real -- --ignored --nocapture soak::
 
+# nextest rejects a filter for a crate that does not exist.
+OR_CRATE = $(if $(filter path+%,$(shell cargo pkgid -p '$(T)' 2>/dev/null)),| package(=$(T)))
+
 .PHONY: one
-one: ## Run the tests whose name or crate contains a text: T=name, ARGS="--ignored --nocapture"
+one: ## Run the tests of a crate, or those whose name contains a text: T=name, ARGS="--ignored --nocapture"
 	@$(if $(T),,$(error name a test: make one T=name))
 	@$(BUILD_ALL)
-	@$(RUN_TESTS) --status-level pass -E 'test(~$(T)) | binary_id(~$(T))' -- $(ARGS)
+	@$(RUN_TESTS) --status-level pass -E 'test(~$(T)) $(OR_CRATE)' -- $(ARGS)
 
 .PHONY: generate
 generate: ## Rewrite all generated files

@@ -307,7 +307,7 @@ async fn shown_by_a_follower(cluster: &Cluster, leader: usize, follower: usize) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_progress_where_it_was_or_says_resync() -> Result<()> {
+async fn a_stream_resumes_where_it_was_or_says_resync() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 1)).await?;
     let url = cluster.member(0).client_url();
     let mut events = Events::open(&url, "stores", None).await?;

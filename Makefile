@@ -22,6 +22,9 @@ PROGRAMS := $(TARGET)/debug
 BUILD_MESSAGES = $(BUILD_ALL) --quiet --message-format=json
 NEXTEST = $(WITH_CLIPPY) scripts/nextest run --workspace --cargo-quiet
 RUN_TESTS = $(NEXTEST) --test-threads $(JOBS)
+# nextest rejects these among the arguments of a test program.
+NO_CAPTURE = --nocapture --no-capture
+TEST_ARGS = $(filter-out $(NO_CAPTURE),$(ARGS))
 
 .PHONY: help
 help: ## Show this list
@@ -55,12 +58,12 @@ build-and-prepare: formatted
 .PHONY: test-real
 test-real: ## Test with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
 	@$(BUILD) --bin pd-server --bin pd-ctl --bin store --test real
-	@REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(NEXTEST) --test real --status-level pass -- --ignored --nocapture --skip soak:: $(T) $(ARGS)
+	@REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(NEXTEST) --test real --no-capture -- --ignored --skip soak:: $(T) $(TEST_ARGS)
 
 .PHONY: soak
 soak: ## Run the real TiKV and TiDB under load and faults for two hours: REAL=DIR, MINUTES=30
 	@$(BUILD) --bin pd-server --bin pd-ctl --test real
-	@REAL='$(or $(realpath $(REAL)),$(REAL))' $(NEXTEST) --test real -- --ignored --nocapture soak::
+	@REAL='$(or $(realpath $(REAL)),$(REAL))' $(NEXTEST) --test real --no-capture -- --ignored soak::
 
 # nextest rejects a filter for a crate that does not exist.
 OR_CRATE = $(if $(filter path+%,$(shell cargo pkgid -p '$(T)' 2>/dev/null)),| package(=$(T)))
@@ -69,7 +72,8 @@ OR_CRATE = $(if $(filter path+%,$(shell cargo pkgid -p '$(T)' 2>/dev/null)),| pa
 one: ## Run the tests of a crate, or those whose name contains a text: T=name, ARGS="--ignored --nocapture"
 	@$(if $(T),,$(error name a test: make one T=name))
 	@$(BUILD_ALL)
-	@$(RUN_TESTS) --status-level pass -E 'test(~$(T)) $(OR_CRATE)' -- $(ARGS)
+	@$(if $(filter $(NO_CAPTURE),$(ARGS)),$(NEXTEST) --no-capture,$(RUN_TESTS) --status-level pass) \
+		-E 'test(~$(T)) $(OR_CRATE)' -- $(TEST_ARGS)
 
 .PHONY: generate
 generate: ## Rewrite all generated files

@@ -621,6 +621,30 @@ pub async fn a_repeated_hand_back_repeats_no_id(program: Option<PathBuf>) -> Res
     new.cluster.passed().and(ours.passed())
 }
 
+/// The request of an interrupted run stops the group after the next run has found it serving.
+pub async fn a_hand_back_continues_after_the_late_request_of_an_earlier_run(
+    program: Option<PathBuf>,
+) -> Result<()> {
+    let (mut new, ours) = (Sites::start(1, 0, program).await?, Cluster::start(Setup::of_a_test(1, 1)).await?);
+    let (url, new_url) = (ours.endpoints().remove(0), new.url(0));
+    let mut command = hand_back(ours.directory(), &url, &new_url)?;
+    run_until(&mut command, false, |command| Ok(command.log_text()?.contains("restart its members"))).await?;
+    command.pause()?;
+    new.stop_old(0).await?;
+    new.start_old(0)?;
+    let route = format!("{url}/pd/api/v2/hand-back");
+    let request = serde_json::json!({
+        "cluster_id": http::get_json(&route).await?["cluster_id"],
+        "to": [{"name": "pd-1", "id": "1", "client_urls": [new_url]}],
+        "urls": [new_url],
+    });
+    http::expect("POST", &route, &request.to_string(), 200, "").await?;
+    eventually("the stop", TIMEOUT, async || ctl(&url, &["status"], 2, "HANDED_BACK")).await?;
+    command.resume()?;
+    finished(&mut command)?;
+    new.cluster.passed().and(ours.passed())
+}
+
 /// Returns what the command has printed.
 async fn hand_back_to_empty(ours: &Cluster, new: &mut Sites) -> Result<String> {
     let mut command = hand_back(ours.directory(), &ours.endpoints()[0], &new.url(0))?;
@@ -701,6 +725,7 @@ macro_rules! tests_of_mistakes {
             an_adopting_group_stops_once_it_was_given_up_for_lost
             a_hand_back_gives_tikv_pd_only_records_that_it_can_lead_from
             a_repeated_hand_back_repeats_no_id
+            a_hand_back_continues_after_the_late_request_of_an_earlier_run
         );
     };
     (@each $program:expr, $attributes:tt, $($name:ident)*) => {

@@ -272,9 +272,14 @@ async fn retire(
         given = urls.to_vec();
     }
     let request = json!(HandBackRequest { cluster_id: state.cluster_id.clone(), to, urls: given });
-    ApiRequest::post(ROUTE, request).send(session).await.map(drop).map_err(|failure| {
-        failure.advise("this group may have stopped nevertheless, which `pd-ctl status` shows; if so, run the same command again")
-    })
+    let Err(failure) = ApiRequest::post(ROUTE, request).send(session).await else { return Ok(()) };
+    // The response may be lost, or the request of an interrupted run may have arrived first.
+    match self::state(session).await.map(|state| state.handed_back) {
+        Ok(Some(stopped)) if !stopped.abandoned => check_target(&stopped, urls),
+        _ => Err(failure.advise(
+            "this group may have stopped nevertheless, which `pd-ctl status` shows; if so, run the same command again",
+        )),
+    }
 }
 
 /// Gives a new tikv/pd the ID of the cluster and a fence, and waits for its restart. This group still serves

@@ -106,7 +106,13 @@ async fn writes_that_only_the_log_has_are_read_as_etcd_applies_them() -> Result<
     let expected = contents(&etcd).await?;
     ensure!(expected.revision > 100, "{expected:?}");
     etcd.process.kill()?;
-    ensure!(etcd_files::read(&data, |_| true)?.0 == expected, "after a crash");
+    // etcd 3.4 does not advance its applied index when it grants a lease. After a crash, a write that had
+    // failed for lack of that lease can therefore succeed, so we compare with the state that etcd recovers.
+    let (found, _) = etcd_files::read(&data, |_| true)?;
+    etcd.process.start()?;
+    let recovered = contents(&etcd).await?;
+    ensure!(found == recovered, "after a crash: {found:?} instead of {recovered:?}");
+    etcd.process.kill()?;
     std::fs::write(database, empty)?;
     let (found, _) = etcd_files::read(&data, |_| true)?;
     ensure!(found == expected, "{found:?} instead of {expected:?}");

@@ -100,7 +100,11 @@ impl TidbCluster {
         .await?;
         let owner = lost["metadata"]["ownerReferences"][0]["name"].text();
         match self.operator {
-            Operator::V1 => pd().run(&format!("member delete name {}", lost.name())).await?,
+            Operator::V1 => {
+                // Without a readiness probe, the service also leads to the failing pod after each restart.
+                let line = format!("member delete name {}", lost.name());
+                wait_for("the removal", async || pd().run(&line).await).await?
+            }
             Operator::V2 => kubectl(&format!("delete pd {owner} --timeout=5m")).await?,
         };
         self.serves("the loss of a volume", NEXT, 3).await.map(drop)

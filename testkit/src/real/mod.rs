@@ -74,6 +74,12 @@ pub struct RealCluster {
     pub group: Cluster,
 }
 
+/// Sends SIGTERM, and SIGKILL after the grace period of Kubernetes. tikv/pd does not exit while a client has
+/// a connection on which it has never sent anything, and connection pools can keep one.
+pub fn stop_tikv_pd(process: &mut Process) -> Result<()> {
+    process.stop(Duration::from_secs(30)).map(drop).or_else(|_| process.kill())
+}
+
 impl RealCluster {
     /// Checks that the programs exist and defines the PD members, without starting them.
     pub fn prepare(options: Options) -> Result<RealCluster> {
@@ -108,7 +114,12 @@ impl RealCluster {
 
     /// Stops a member with SIGTERM.
     pub fn stop_member(&mut self, index: usize) -> Result<()> {
-        self.group.member(index).process_mut().stop(DEADLINE).map(drop)
+        let process = self.group.member(index).process_mut();
+        if process.start_mut().program == binaries::pd_server()? {
+            process.stop(DEADLINE).map(drop)
+        } else {
+            stop_tikv_pd(process)
+        }
     }
 
     /// Starts a member that was stopped, as the program that the options ask for now.

@@ -69,7 +69,7 @@ impl Sites {
     pub async fn stop_old(&mut self, index: usize) -> Result<()> {
         match &mut self.old {
             Old::Mock(old) => old.stop_member(index, self.cluster.members()[index].data()).await,
-            Old::Real(_) => self.stop(index),
+            Old::Real(_) => testkit::real::stop_tikv_pd(self.process(index)),
         }
     }
 

@@ -273,7 +273,7 @@ pub enum Refusal {
     #[error("store {store} has no {label} label, so no replica on it would count as apart from the others")]
     LacksLabel { store: StoreId, label: String },
     /// The request was accepted, and its operator starts later.
-    #[error("region {0} will be scattered as soon as the store limits allow it")]
+    #[error("region {0} will be scattered as soon as it has no operator and the store limits allow it")]
     ScatterQueued(RegionId),
     /// No store may take the replica. The reasons of the single stores come before this one in the list.
     #[error(

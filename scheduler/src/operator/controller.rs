@@ -107,6 +107,11 @@ impl OperatorController {
         self.running.get(region).map(Operator::kind)
     }
 
+    /// True if the Region has an operator that only evens out the stores.
+    pub fn is_balancing(&self, region: RegionId) -> bool {
+        self.running.get(region).is_some_and(|operator| operator.cause.is_balance())
+    }
+
     /// Number of running operators of this kind.
     pub fn count(&self, kind: OperatorKind) -> usize {
         self.running.count(kind)
@@ -396,6 +401,7 @@ impl OperatorController {
             self.log(now, &operator, change);
         }
         self.has_ended = true;
+        self.cluster.scattered.queue.operator_ended(operator.region);
         self.end_partner(now, &operator, is_finished);
         let Some(slot) = self.cluster.index.find(operator.region) else { return };
         self.cluster.index.counters(slot).set(flag::OPERATOR, false);

@@ -1,28 +1,35 @@
 //! Paces scatters. A request that the store limits do not allow yet waits for them, because not every client
 //! asks again. Its stores are chosen only when it starts, so a waiting Region reserves nothing and delays no
 //! repair.
+//!
+//! A request also waits for an operator of the balance. Replacing that operator would waste its snapshot and
+//! leave its learner or joint state to a repair, and a command that is still on its way would end the scatter.
 
 use super::{Cause, OperatorController, OperatorRequest, start_requested};
 use crate::explain::Subject;
 use crate::model::{OperatorId, Time};
 use crate::refusal::Refusal;
 
-/// Like [`start_requested`], but a scatter that only lacks room in the store limits is queued. The error is
-/// then `ScatterQueued`, unless the queue is full.
+/// Like [`start_requested`], but a scatter that only waits for the store limits or the balance is queued. The
+/// error is then `ScatterQueued`, unless the queue is full.
 pub(crate) fn start_or_queue(
     control: &mut OperatorController,
     now: Time,
     request: &OperatorRequest,
 ) -> Result<OperatorId, Refusal> {
     let started = start_requested(control, now, request);
-    let (region, queue) = (request.region(), &mut control.cluster.scattered.queue);
+    let region = request.region();
+    let is_balanced = control.is_balancing(region);
+    let queue = &mut control.cluster.scattered.queue;
+    let may_wait = |refusal: &Refusal| match refusal {
+        Refusal::StoreLimit { .. } | Refusal::MovesInFlight { .. } => true,
+        Refusal::OperatorRuns(_) => is_balanced,
+        _ => false,
+    };
     match (&started, request) {
-        (
-            Err(limit @ (Refusal::StoreLimit { .. } | Refusal::MovesInFlight { .. })),
-            OperatorRequest::Scatter { group, .. },
-        ) => {
-            if queue.insert(region, group, now) {
-                control.notes.count(limit, now);
+        (Err(refusal), OperatorRequest::Scatter { group, skips_limits, .. }) if may_wait(refusal) => {
+            if queue.insert(region, (group.clone(), *skips_limits), now) {
+                control.notes.count(refusal, now);
                 return Err(Refusal::ScatterQueued(region));
             }
         }
@@ -35,7 +42,8 @@ pub(crate) fn start_or_queue(
     started
 }
 
-/// Tries to start the next `count` queued scatters. A Region that is being repaired keeps its place.
+/// Tries to start the next `count` queued scatters, and those whose Region has just become free. A Region
+/// that is being repaired keeps its place.
 pub(crate) fn scatter_next(control: &mut OperatorController, now: Time, count: usize) {
     for region in control.cluster.scattered.queue.drop_if_stuck(now) {
         control.notes.ended(
@@ -48,8 +56,8 @@ pub(crate) fn scatter_next(control: &mut OperatorController, now: Time, count: u
     if control.cluster.config.halt_scheduling {
         return;
     }
-    for (region, group) in turn {
-        let request = OperatorRequest::Scatter { region, group, skips_limits: false };
+    for (region, (group, skips_limits)) in turn {
+        let request = OperatorRequest::Scatter { region, group, skips_limits };
         match start_requested(control, now, &request) {
             Ok(_) | Err(Refusal::NothingToDo(_) | Refusal::UnknownRegion(_)) => {
                 control.cluster.scattered.queue.remove(region, now);

@@ -100,7 +100,7 @@ pub enum OperatorRequest {
     /// Spreads the replicas and leaders of a group of Regions evenly over the stores. Each Region is
     /// requested on its own. A Region that is in the right place already is refused with `NothingToDo`, and
     /// counts for its group, too. So is a Region that its affinity group keeps on its stores, but it does not
-    /// count.
+    /// count. A Region that the balance is moving is scattered afterwards, and refused with `ScatterQueued`.
     Scatter {
         region: RegionId,
         /// Any name that the Regions have in common, such as the ID of their table.
@@ -176,6 +176,9 @@ pub(crate) fn start_requested(
         });
         return Err(if is_repeated { Refusal::NothingToDo(region) } else { Refusal::OperatorRuns(region) });
     }
+    if request.cause() == Cause::ScatterRegion && control.is_balancing(region) {
+        return Err(Refusal::OperatorRuns(region));
+    }
     if let OperatorRequest::Merge { region, target } = request {
         if control.kind(*target) == Some(OperatorKind::Admin) {
             return Err(Refusal::OperatorRuns(*target));
@@ -200,7 +203,7 @@ pub(crate) fn start_requested(
         if request.cause() == Cause::ScatterRegion
             && running.is_some_and(|kind| kind != OperatorKind::Replica)
         {
-            // The balance would move the Region away.
+            // The operator would move the Region away.
             control.cancel(now, region)?;
         }
         Err(Refusal::NothingToDo(region))

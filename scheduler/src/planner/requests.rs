@@ -83,7 +83,7 @@ impl Planner {
         self.control.cancel(now, region).or_else(|refusal| if was_queued { Ok(()) } else { Err(refusal) })
     }
 
-    /// True while a scatter of the Region waits for the store limits.
+    /// True while a scatter of the Region waits for the store limits or for another operator.
     #[must_use]
     pub fn is_scatter_queued(&self, region: RegionId) -> bool {
         self.control.cluster.scattered.queue.contains(region)

@@ -50,6 +50,10 @@ pub(super) fn start_move(
 ) -> Result<(), Refusal> {
     let cluster = &control.cluster;
     let slot = cluster.index.find(wanted.region).ok_or(Refusal::UnknownRegion(wanted.region))?;
+    if matches!(cause, Cause::BalanceSize | Cause::BalanceTable) {
+        // The plan may be older than the scatter.
+        cluster.scattered.check_balance(wanted.region, now)?;
+    }
     let new = new_peer(cluster, slot, wanted, cause);
     let (view, old) = movable(cluster, now, slot, wanted, &new)?;
     let steps = move_steps(cluster, now, &view, old, new, wanted)?;

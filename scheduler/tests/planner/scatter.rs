@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use crate::simulated::{SimCluster, SimLoad};
 use scheduler::{
-    Cause, ClusterChange, Config, Input, KeyRange, OperatorKind, OperatorRequest, RangeJob, Rate, Refusal,
-    RegionId, RegionReport, SchedulerName, Spread, StoreId, StoreLimit,
+    Cause, ClusterChange, Config, Input, KeyRange, OperatorChange, OperatorKind, OperatorRequest, RangeJob,
+    Rate, Refusal, RegionId, RegionReport, SchedulerName, Spread, StoreId, StoreLimit,
 };
 
 const REGIONS: u64 = 60;
@@ -41,15 +41,14 @@ fn scatter(cluster: &mut SimCluster, region: u64, group: &str) -> Result<bool, R
 
 fn scatter_all(cluster: &mut SimCluster, pause_ms: u64) {
     for region in 1..=REGIONS {
-        // A Region that the balance is moving has a replica too many, and clients retry it.
-        if scatter(cluster, region, "table 1").is_err() {
-            cluster
-                .run_until(60_000, "the move has ended", |c| c.planner.operator(RegionId(region)).is_none());
-            scatter(cluster, region, "table 1").unwrap();
-        }
+        let started = scatter(cluster, region, "table 1");
+        assert!(matches!(started, Ok(_) | Err(Refusal::ScatterQueued(_))), "{started:?}");
         cluster.run(pause_ms);
     }
-    cluster.run_until(600_000, "all operators ended", |c| c.planner.operators().next().is_none());
+    cluster.run_until(600_000, "all operators ended", |c| {
+        c.planner.operators().next().is_none()
+            && !(1..=REGIONS).any(|id| c.planner.is_scatter_queued(RegionId(id)))
+    });
     assert!(cluster.all_replicated());
 }
 
@@ -86,6 +85,80 @@ fn a_slow_scatter_is_even_beside_the_balance() {
     scatter_all(&mut cluster, 700);
     assert_eq!(replicas(&cluster).into_values().collect::<Vec<_>>(), [30; 6]);
     assert!(leaders(&cluster).iter().all(|count| (9..=11).contains(count)), "{:?}", cluster.leaders());
+}
+
+/// The causes of the Region's operators after the first `skipped` effects.
+fn causes(cluster: &SimCluster, skipped: usize, region: RegionId) -> Vec<Cause> {
+    let cause = |effect: &scheduler::Effect| match effect {
+        scheduler::Effect::Operator(event) if event.region == region => match &event.what {
+            OperatorChange::Created(view) => Some(view.cause),
+            OperatorChange::Ended(reason) => panic!("region {region}: {reason}"),
+            OperatorChange::StepDone { .. } | OperatorChange::Finished => None,
+        },
+        _ => None,
+    };
+    cluster.effects[skipped..].iter().filter_map(cause).collect()
+}
+
+#[test]
+fn a_scatter_follows_a_move_of_the_balance_at_any_of_its_steps() {
+    // The Region has no learner yet, has one, is in a joint state, and has its old replica left.
+    for step in ["AddLearner", "EnterJoint", "LeaveJoint", "RemovePeer"] {
+        let mut cluster = SimCluster::new(Config::default(), 3, 6);
+        cluster.add_regions(&vec![(vec![1, 2, 3], 96); REGIONS as usize]);
+        let at_step = |c: &SimCluster| {
+            c.planner.operators().find(|it| format!("{:?}", it.steps[it.current]).starts_with(step))
+        };
+        cluster.run_until(120_000, step, |c| at_step(c).is_some());
+        let (moving, skipped) = (at_step(&cluster).unwrap(), cluster.effects.len());
+        let region = moving.region;
+        assert_eq!(moving.cause, Cause::BalanceSize);
+        // No limit has room, and the group already has a Region on the stores 1 to 3.
+        let rate = Rate::per_minute(0.001);
+        let default_store_limit = StoreLimit { add_peer: rate, remove_peer: rate };
+        cluster.send(Input::Config(Config { default_store_limit, ..Config::default() }));
+        let idle = (1..=REGIONS).find(|id| causes(&cluster, 0, RegionId(*id)).is_empty()).unwrap();
+        assert_eq!(scatter(&mut cluster, idle, "t"), Ok(false));
+        for _ in 0..2 {
+            let request = OperatorRequest::Scatter { region, group: "t".to_owned(), skips_limits: true };
+            assert_eq!(
+                cluster.planner.add_operator(cluster.now, request),
+                Err(Refusal::ScatterQueued(region))
+            );
+        }
+        assert_eq!(cluster.planner.operator(region).unwrap().id, moving.id);
+        cluster.run_until(60_000, "the Region is scattered", |c| {
+            !c.planner.is_scatter_queued(region) && c.planner.operator(region).is_none()
+        });
+        assert_eq!(causes(&cluster, skipped, region), [Cause::ScatterRegion], "{step}");
+        let stores = cluster.region(region.0).meta.peers.iter().map(|peer| peer.store.0);
+        assert_eq!(stores.collect::<std::collections::BTreeSet<_>>(), [4, 5, 6].into(), "{step}");
+    }
+}
+
+#[test]
+fn an_older_plan_of_the_balance_does_not_undo_a_scatter() {
+    let mut cluster = SimCluster::new(Config::default(), 3, 6);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 96); REGIONS as usize]);
+    cluster
+        .run_until(120_000, "the balance has a plan", |c| c.planner.operator_count(OperatorKind::Region) > 0);
+    let skipped = cluster.effects.len();
+    // As the only Region of its group, each one stays where it is.
+    for region in 1..=REGIONS {
+        let started = scatter(&mut cluster, region, &region.to_string());
+        assert!(matches!(started, Ok(false) | Err(Refusal::ScatterQueued(_))), "{started:?}");
+    }
+    cluster.run(120_000);
+    assert!((1..=REGIONS).all(|id| causes(&cluster, skipped, RegionId(id)).is_empty()));
+}
+
+#[test]
+fn a_scatter_does_not_queue_behind_the_operator_of_a_user() {
+    let mut cluster = table(quiet(), 6);
+    let request = OperatorRequest::AddPeer { region: RegionId(1), store: StoreId(4) };
+    cluster.planner.add_operator(cluster.now, request).unwrap();
+    assert_eq!(scatter(&mut cluster, 1, "t"), Err(Refusal::OperatorRuns(RegionId(1))));
+    assert!(!cluster.planner.is_scatter_queued(RegionId(1)));
 }
 
 #[test]

@@ -11,6 +11,7 @@
 //! [`Subject`] of an unknown kind.
 
 mod audit;
+mod balance;
 mod cluster_keys;
 mod code;
 mod config;
@@ -38,6 +39,7 @@ mod view;
 mod why;
 
 pub use audit::{AuditChange, AuditEntry, AuditList};
+pub use balance::{BalanceAccount, BalanceCost, BalanceEffect, BalancePeriod};
 pub use cluster_keys::ClusterKeys;
 pub use code::Code;
 pub use config::{ConfigItem, ConfigOrigin, ConfigView};

@@ -5,11 +5,12 @@
 use std::path::Path;
 
 use api::{
-    Check, CheckCause, Code, Event, EventKind, EventList, Figure, Health, Heat, HeatLane, HeatMap, Hold,
-    HotRegion, KeyMap, LeaderChange, LimitRow, Liveness, MemberList, MemberRole, MemberRow, Mute, NodeState,
-    OperatorGain, OperatorRate, OperatorRow, OperatorState, Reason, ReportProgress, RuleList, RuleRow,
-    SafePoint, Severity, Stats, StoreLoss, StoreRow, StoreState, Subject, TableRange, TimestampState,
-    Trouble, Why, WhyLimit, WhyLoad, WhyOperator, WhyPeer, WhyRegion, WhyStore, Work,
+    BalanceAccount, BalanceCost, BalanceEffect, BalancePeriod, Check, CheckCause, Code, Event, EventKind,
+    EventList, Figure, Health, Heat, HeatLane, HeatMap, Hold, HotRegion, KeyMap, LeaderChange, LimitRow,
+    Liveness, MemberList, MemberRole, MemberRow, Mute, NodeState, OperatorGain, OperatorRate, OperatorRow,
+    OperatorState, Reason, ReportProgress, RuleList, RuleRow, SafePoint, Severity, Stats, StoreLoss,
+    StoreRow, StoreState, Subject, TableRange, TimestampState, Trouble, Why, WhyLimit, WhyLoad, WhyOperator,
+    WhyPeer, WhyRegion, WhyStore, Work,
 };
 use serde_json::{Map, Value};
 use utoipa::OpenApi;
@@ -39,6 +40,10 @@ const LEFT_OUT: [(&str, &str); 16] = [
 /// All types that the page reads.
 #[derive(OpenApi)]
 #[openapi(components(schemas(
+    BalanceAccount,
+    BalanceCost,
+    BalanceEffect,
+    BalancePeriod,
     Check,
     CheckCause,
     Code,

@@ -55,7 +55,8 @@ pub use effect::{
 };
 pub use event::Input;
 pub use explain::{
-    LoadLevel, LoadVerdict, Noted, RegionExplanation, StoreChoice, StoreExplanation, StoreFit, StoreSummary,
+    BalanceCause, BalanceCost, BalancePeriod, LoadEffect, LoadLevel, LoadVerdict, Noted, RegionExplanation,
+    StoreChoice, StoreExplanation, StoreFit, StoreSummary,
 };
 pub use forecast::{
     CauseWork, ClusterChange, DurationBasis, Forecast, ForecastDuration, ForecastInput, StoreForecast,

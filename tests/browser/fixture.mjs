@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { extname, join, normalize } from "node:path";
 import { fileURLToPath } from "node:url";
 import { incident } from "./incidents.mjs";
-import { ORDERS, events, heat, rules } from "./past.mjs";
+import { ORDERS, balance, events, heat, rules } from "./past.mjs";
 import { SCENES, cut, loss, storeStats, why } from "./scenes.mjs";
 
 const UI = fileURLToPath(new URL("../../dashboard/ui/", import.meta.url));
@@ -107,6 +107,7 @@ function api(state, path, url, response, headers) {
   if (answers.shed && path === "stream")
     return json(503, { code: "TOO_MANY_STREAMS", message: "64 streams are open", retry_after_ms: 10_000 });
   if (path === "stream") return stream(state, url, response, headers);
+  if (path === "why/balance") return older ? json(404, { code: "NOT_FOUND", message: `there is no ${path} here` }) : json(200, balance(name));
   if (path.startsWith("why/")) {
     const [, kind, id] = path.split("/");
     return id === "404"

@@ -1,4 +1,4 @@
-// Canned events, heat and rules. `name` changes each text that comes from outside, so that a scene can add markup.
+// Canned events, heat, rules and balancing. `name` changes each text that comes from outside, so that a scene can add markup.
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -108,4 +108,22 @@ export function rules(asked, name) {
     { name: "pd/default", covers: "all keys", requires: "3 voters", start_hex: "", end_hex: "", problem: null, region: null },
   ];
   return { as_of_ms: Date.now(), total: 2, unmet: 1, rows: rows.filter((it) => it.name.includes(asked.get("name") ?? "")) };
+}
+
+/** The account of balancing under a leader that took over three hours ago. @param {(text: string) => string} name */
+export function balance(name) {
+  const cost = (cause, replicas, transfers) => ({ cause, replicas, bytes: replicas * 96 * 2 ** 20, transfers });
+  const text = name("the busiest store has 106 % of its share of the load, and would have 163 % without the changes for load");
+  const period = (hours, counted, title, load) => ({
+    period_ms: hours * HOUR_MS,
+    since_ms: START_MS - counted * HOUR_MS,
+    title,
+    causes: [load ? cost("load", 4, 31) : cost("load", 0, 0), cost("sizes", 32, 9), cost("leaders", 0, 1_204), cost("tables", 0, 0)],
+    load,
+  });
+  return {
+    as_of_ms: START_MS,
+    periods: [period(1, 1, "in the last hour", null), period(24, 3, "since this PD leader took over 3 h ago", { percent: 106, percent_without: 163, text })],
+    sizes: "store 4 is furthest from its target size, with 97 % of it",
+  };
 }

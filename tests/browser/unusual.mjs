@@ -241,7 +241,7 @@ async function errors(page) {
   await waitForText(page, "main", /There is no page “nowhere”/);
 }
 
-/** The page shows what each operator moves and improves, and the number of operators in the last hour. */
+/** The page shows what each operator moves and improves, the number of operators in the last hour, and the account of balancing. */
 async function worth(page) {
   await go(page, "operators");
   await waitForText(page, "main", /store 1: 12 MiB → 11 MiBstore 5: 1 MiB → 2 MiB/);
@@ -249,6 +249,8 @@ async function worth(page) {
   await waitForText(page, "main", /96 MiB/);
   const hour = page.getByRole("table", { name: /Operators of the last hour/ });
   assert.match(await hour.textContent(), /replica1492/);
+  await waitForText(page, "#balance", /In the last hour.*sizes323 GiB9.*Since this PD leader took over 3 h ago.*load4384 MiB31/);
+  await waitForText(page, "#balance", /The busiest store has 106 %.*would have 163 %.*Store 4 is furthest/);
   await fits(page, "operators at 360");
   await accessible(page, "operators at 360");
 }

@@ -6,6 +6,7 @@ import { bytes, count, some, span } from "../lib/format.js";
 import { format, parse, withParameters } from "../lib/router.js";
 import { now, operators } from "../live.js";
 import { ago, counted, empty, panel, regionLink, showMore, skeleton, state, command } from "../parts.js";
+import { balancePanel } from "./operators-balance.js";
 
 /** @typedef {import("../types.d.ts").OperatorRow} OperatorRow */
 /** @typedef {import("../lib/dom.js").Signal<OperatorRow>} Item */
@@ -59,6 +60,7 @@ export function page(place, wrong) {
       ["Region", "Purpose", "Result", "Bytes", "Gain", "Took", "When"],
       ended,
     ),
+    balancePanel(),
     h(
       "div",
       { class: "columns" },

@@ -1,5 +1,6 @@
 //! Read-only queries that explain the planner's decisions, such as why a Region is not being repaired.
 
+mod account;
 mod load;
 mod notes;
 mod region;
@@ -8,6 +9,8 @@ mod survey_input;
 mod unfinished;
 mod why_not;
 
+pub(crate) use account::Account;
+pub use account::{BalanceCause, BalanceCost, BalancePeriod, LoadEffect};
 pub(crate) use load::store_levels;
 pub use load::{LoadLevel, LoadVerdict};
 pub(crate) use notes::{Notes, Subject};

@@ -10,7 +10,7 @@ use super::{Cause, EndReason, Gain, OperatorKind, OperatorView, Step, merge};
 use crate::checker::{self, PlacementFix};
 use crate::cluster::Cluster;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
-use crate::explain::{Notes, Subject};
+use crate::explain::{Account, Notes, Subject};
 use crate::heat::places;
 use crate::index::{Index, Slot, flag};
 use crate::model::{OperatorId, RegionId, RegionView, StoreHealth, StoreId, Time};
@@ -29,6 +29,7 @@ const LOOK_FOR_MS: u64 = 2_000;
 pub(crate) struct OperatorController {
     pub cluster: Cluster,
     pub notes: Notes,
+    pub account: Account,
     pub ids: IdPool,
     /// Another PD schedules this cluster, so no operator starts.
     pub is_shadow: bool,
@@ -59,6 +60,7 @@ impl OperatorController {
         OperatorController {
             cluster,
             notes: Notes::default(),
+            account: Account::default(),
             ids: IdPool::default(),
             is_shadow: false,
             running: OperatorTable::default(),
@@ -384,6 +386,7 @@ impl OperatorController {
         self.cluster.change_influence(&running.influence, &[]);
         let operator = running.operator;
         let is_finished = changes.contains(&OperatorChange::Finished);
+        self.account.add(&operator.view(), &operator.before, now);
         self.note_witness_switch(&operator, &changes, now);
         self.note_ignored_transfer(&operator, &changes, now);
         for change in changes {

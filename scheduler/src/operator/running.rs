@@ -3,7 +3,7 @@
 use super::{Cause, EndReason, Gain, OperatorKind, OperatorView, Step, guard, outcome};
 use crate::cluster::{Cluster, Influence, equal_leaders};
 use crate::effect::{Action, Command, OperatorChange, SplitPolicy};
-use crate::heat::places;
+use crate::heat::{Places, places};
 use crate::model::{OperatorId, Peer, PeerId, RegionEpoch, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
@@ -37,6 +37,8 @@ pub(crate) struct Operator {
     pub weight_kib: u64,
     /// What the balance expects from the operator.
     pub gain: Option<Gain>,
+    /// The places of the Region when the operator was created.
+    pub before: Places,
     size_mib: u64,
     sent: Option<Sent>,
     waits: Option<Wait>,
@@ -94,6 +96,7 @@ impl Operator {
             origin: region.meta.epoch,
             weight_kib,
             gain,
+            before: places(&region.meta.peers, region.leader.id),
             size_mib: region.size_mib(),
             sent: None,
             waits: None,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Planner;
 use crate::cluster::{Disposition, Store};
+use crate::explain::BalancePeriod;
 use crate::model::{NodeState, StoreId, Time, is_tiflash_label};
 use crate::operator::OperatorKind;
 use crate::refusal::{Refusal, RefusalKind};
@@ -48,6 +49,18 @@ impl Planner {
     /// The number of refusals by kind.
     pub fn refusal_counts(&self) -> impl Iterator<Item = (RefusalKind, u64)> + '_ {
         self.control.notes.counts()
+    }
+
+    /// What the balance has done in the last hour and in the last day.
+    #[must_use]
+    pub fn balance_account(&self, now: Time) -> [BalancePeriod; 2] {
+        self.control.account.periods(&self.control.cluster, now)
+    }
+
+    /// The store that is furthest from its target size, and its size in percent of that target.
+    #[must_use]
+    pub fn furthest_from_target_size(&self, now: Time) -> Option<(StoreId, u64)> {
+        self.schedulers.furthest_from_target(&self.control.cluster, now)
     }
 
     /// The refusals of each store that is not removed.

@@ -219,6 +219,18 @@ impl Schedulers {
         self.targets.kib(cluster, store, now).map(|kib| kib << 10)
     }
 
+    /// The store that is furthest from its target size, and its size in percent of that target.
+    pub fn furthest_from_target(&self, cluster: &Cluster, now: Time) -> Option<(StoreId, u64)> {
+        let percent = |(store, target_kib)| {
+            Some((
+                store,
+                cluster.index.store(store)?.weight_kib().saturating_mul(100).checked_div(target_kib)?,
+            ))
+        };
+        let targets = self.targets.by_pool(cluster, &Default::default(), now).into_iter().flatten();
+        targets.filter_map(percent).max_by_key(|(_, percent)| percent.abs_diff(100))
+    }
+
     /// Why the balance of sizes leaves out a store that serves.
     pub fn exclusion(&self, cluster: &Cluster, store: StoreId, now: Time) -> Option<Refusal> {
         if !self.is_prepared() {

@@ -31,6 +31,7 @@ const ROUTES: [&str; 26] = [
     "/pd/api/v2/health",
     "/pd/api/v2/map",
     "/pd/api/v2/openapi.json",
+    "/pd/api/v2/why/balance",
     "/pd/api/v2/why/region/1",
     "/pd/api/v2/why/store/1",
     "/pd/api/v2/stores",

@@ -11,8 +11,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::cluster::binaries::{mute_reported_pauses, pd_ctl, run_pd_ctl};
-use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, ports};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
 use testkit::external;
+use tests::writes::{WritePlan, Writers};
 
 /// Enough for Regions to move and members to elect a leader on a busy machine.
 const SETTLED: Duration = TIMEOUT.saturating_mul(2);
@@ -20,6 +21,37 @@ const SETTLED: Duration = TIMEOUT.saturating_mul(2);
 /// Escape sequences that switch to the alternate screen of the terminal, and back.
 const TAKES: &str = "\u{1b}[?1049h";
 const LEAVES: &str = "\u{1b}[?1049l";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn why_balance_and_the_metrics_count_the_transfers_for_leader_counts() -> Result<()> {
+    let cluster = Cluster::start(Setup::of_a_test(1, 3)).await?;
+    let url = &cluster.endpoints()[0];
+    // All new Regions have their leader on the same store.
+    let writers =
+        Writers::start(&cluster.endpoints(), WritePlan { writers: 1, keys_each: 200, value_size: 4 << 10 })
+            .await?;
+    writers.go_on(250).await?;
+    writers.stop().await?;
+    eventually("a transfer in the account", SETTLED, async || {
+        let json = run_pd_ctl(&["-u", url, "-o", "json", "why", "balance"])?;
+        let account: serde_json::Value = serde_json::from_slice(&json.stdout)?;
+        let leaders = &account["periods"][0]["causes"][2];
+        ensure!(leaders["cause"] == "leaders" && leaders["transfers"].as_u64() > Some(0), "{account}");
+        let metrics = http::get(&format!("{url}/metrics")).await?;
+        let sample = format!(
+            "pd_balance_leader_transfers{{cause=\"leaders\",period=\"day\"}} {}\n",
+            leaders["transfers"]
+        );
+        ensure!(text(&metrics).contains(&sample), "the metrics lack {sample}");
+        Ok(())
+    })
+    .await?;
+    let why = run_pd_ctl(&["-u", url, "why", "balance"])?;
+    for part in ["balancing since this PD leader took over ", "\n  leaders  0 ", "from its target size"] {
+        ensure!(why.status.success() && text(&why.stdout).contains(part), "{part}: {why:?}");
+    }
+    cluster.passed()
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_ends_with_0_1_2_and_3() -> Result<()> {

@@ -16,7 +16,12 @@ use crate::{ensure_page_is_current, root};
 
 /// Metrics that have no sample until something happens, with their kinds and help texts. A scrape leaves them
 /// out.
-const MAY_BE_EMPTY: [(&str, &str, &str); 8] = [
+const MAY_BE_EMPTY: [(&str, &str, &str); 9] = [
+    (
+        "pd_balance_peak_load_ratio",
+        "gauge",
+        "Load of the busiest store divided by its share, with and without the changes for load in the period.",
+    ),
     (
         "pd_store_full_in_seconds",
         "gauge",

@@ -9,6 +9,7 @@ use scheduler::{
 use super::failed_tombstones::FailedTombstone;
 use super::reason::{reason, remedies};
 
+pub mod balance;
 pub mod load;
 pub mod not_store;
 mod peer;

@@ -8,8 +8,8 @@ use pd_cluster::metrics::{Families, Metrics, OPERATOR_KINDS, reason};
 use pd_cluster::{Cluster, KnownStore, PlannerQueries};
 use pd_records::config::ReplicatedConfig;
 use scheduler::{
-    Isolation, Pause, Placement, Planner, RefusalKind, SchedulerName, SchedulerState, StoreId, StoreProgress,
-    Time,
+    BalanceCost, BalancePeriod, Isolation, Pause, Placement, Planner, RefusalKind, SchedulerName,
+    SchedulerState, StoreId, StoreProgress, Time,
 };
 
 use super::hot_regions::HotRegionSums;
@@ -36,6 +36,7 @@ pub struct PlannerMetrics {
     schedulers: Vec<(SchedulerName, SchedulerState)>,
     checkers: Vec<(&'static str, Option<Pause>)>,
     prepared: bool,
+    account: [BalancePeriod; 2],
 }
 
 /// Asks the planner. `None` if it did not respond in time.
@@ -66,6 +67,7 @@ impl PlannerMetrics {
             schedulers: planner.schedulers(now).collect(),
             checkers: planner.checkers(now).map(|(checker, pause)| (checker.name(), pause)).collect(),
             prepared: planner.is_prepared(),
+            account: planner.balance_account(now),
         }
     }
 
@@ -129,5 +131,37 @@ impl PlannerMetrics {
         }
         let help = "1 when the planner knows enough Regions for the balance.";
         out.gauge("pd_planner_prepared", help, if self.prepared { 1.0 } else { 0.0 });
+        self.write_account(out);
+    }
+
+    fn write_account(&self, out: &mut Families) {
+        let periods = || ["hour", "day"].into_iter().zip(&self.account);
+        let mut costs = |name, help, value: fn(BalanceCost) -> u64| {
+            let mut family = out.gauges(name, help);
+            for (period, account) in periods() {
+                for (cause, cost) in account.costs {
+                    family.put(&[("cause", cause.name()), ("period", period)], value(cost) as f64);
+                }
+            }
+        };
+        let help = "Replicas that balancing has copied in the last hour or day.";
+        costs("pd_balance_copied_replicas", help, |cost| cost.replicas);
+        let help = "Estimated bytes that balancing has copied in the last hour or day.";
+        costs("pd_balance_copied_bytes", help, |cost| cost.bytes);
+        let help = "Leader transfers of balancing in the last hour or day.";
+        costs("pd_balance_leader_transfers", help, |cost| cost.transfers);
+        let help =
+            "Seconds of the period that the metrics of balancing cover, which is less under a new leader.";
+        let mut family = out.gauges("pd_balance_counted_seconds", help);
+        for (period, account) in periods() {
+            family.put(&[("period", period)], account.counted_ms as f64 / 1e3);
+        }
+        let help = "Load of the busiest store divided by its share, with and without the changes for load in the period.";
+        let mut family = out.gauges("pd_balance_peak_load_ratio", help);
+        for (period, load) in periods().filter_map(|(period, account)| Some((period, account.load?))) {
+            for (changes, percent) in [("with", load.percent), ("without", load.percent_without)] {
+                family.put(&[("changes", changes), ("period", period)], percent as f64 / 100.0);
+            }
+        }
     }
 }

@@ -1,9 +1,9 @@
-//! Explains the state of a Region or a store, with the reasons of the planner.
+//! Explains the state of a Region or a store, with the reasons of the planner, and what balancing has done.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, Why};
+use api::{ApiError, BalanceAccount, Why};
 use axum::extract::{RawQuery, State};
 use dashboard::response;
 use pd_cluster::Cluster;
@@ -36,6 +36,7 @@ pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v2/why/region/{id}", Read, Leader, region).documented(annotation!(region)),
         Route::get("/pd/api/v2/why/store/{id}", Read, Leader, store).documented(annotation!(store)),
+        Route::get("/pd/api/v2/why/balance", Read, Leader, balance).documented(annotation!(balance)),
     ]
 }
 
@@ -143,6 +144,26 @@ async fn one_store(cluster: &Cluster, monitor: &Arc<HealthMonitor>, id: u64) -> 
     let facts = facts.map_err(|_| ErrorResponse::NotLeader)?.ok_or_else(unknown)?;
     let caused = why::caused_by(monitor.health().await, id);
     Ok(why::store(facts, without_tombstone.as_ref(), &caused, now_ms()))
+}
+
+/// Reports what balancing has copied and transferred in the last hour and day, and whether it helped.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/why/balance",
+    tag = "why",
+    responses(
+        (status = 200, description = "The account of the present leader", body = BalanceAccount),
+        (status = 400, description = "A parameter is not known", body = ApiError),
+        (status = 503, description = "No leader, or too many concurrent queries", body = ApiError),
+    )
+)]
+async fn balance(session: Session, RawQuery(query): RawQuery) -> V2Result {
+    Parameters::parse(query.as_deref(), &[])?;
+    let account = admitted(&session, QUERY_TIMEOUT, async |cluster| {
+        let account = cluster.plan(|planner, now| why::balance::account(planner, now, now_ms())).await;
+        account.map_err(|_| ErrorResponse::NotLeader)
+    });
+    Ok(response::json(&account.await?))
 }
 
 /// Adapts the suggested commands while an unsafe recovery runs.

@@ -1,12 +1,13 @@
-//! `why`: shows the planner's reasons for a Region or a store.
+//! `why`: shows the planner's reasons for a Region or a store, and the account of balancing.
+
+use api::{BalanceAccount, BalanceCost};
 
 use super::{number_or, store_path};
 use crate::command::{Args, Command, Flag, Work};
 use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::units;
-use crate::why;
+use crate::{table, units, why};
 
 pub fn command() -> Command {
     Command::group(
@@ -30,6 +31,12 @@ pub fn command() -> Command {
                 "explain the state and scheduling of a store",
                 Work::Flow(|session, args| Box::pin(of_stores(session, args))),
             ),
+            Command::new(
+                "balance",
+                "",
+                "show what balancing has copied in the last hour and day, and whether it helped",
+                Work::Flow(|session, args| Box::pin(of_balance(session, args))),
+            ),
         ],
     )
 }
@@ -43,6 +50,26 @@ async fn of_region(session: Session, args: Args) -> Result<CommandOutput, Failur
 
 async fn of_stores(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     Ok(shown(why::read(&session, format!("/pd/api/v2/why/store/{}", store_path(&args)?)).await?))
+}
+
+async fn of_balance(session: Session, args: Args) -> Result<CommandOutput, Failure> {
+    args.at_most(0)?;
+    let (json, account): (_, BalanceAccount) =
+        why::read(&session, "/pd/api/v2/why/balance".to_owned()).await?;
+    let row = |cost: &BalanceCost| {
+        let (replicas, transfers) = (units::grouped(cost.replicas), units::grouped(cost.transfers));
+        vec![units::plain(&cost.cause), replicas, units::bytes(cost.bytes), transfers]
+    };
+    let mut lines = Vec::new();
+    for period in &account.periods {
+        lines.push(format!("balancing {}", period.title));
+        let header = ["CAUSE", "REPLICAS COPIED", "BYTES COPIED", "LEADER TRANSFERS"].map(str::to_owned);
+        let costs = table::lines(header.into(), period.causes.iter().map(row).collect());
+        let effect = period.load.iter().map(|load| load.text.as_str());
+        lines.extend(costs.lines().chain(effect).map(|line| format!("  {line}")));
+    }
+    lines.extend(account.sizes);
+    Ok(CommandOutput::with_json(lines.iter().map(|line| units::plain(line) + "\n").collect::<String>(), json))
 }
 
 fn shown((json, why): (String, api::Why)) -> CommandOutput {

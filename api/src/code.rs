@@ -334,6 +334,10 @@ codes! {
         "A store reports a slow disk or network, so PD keeps leaders and new replicas off it.",
         "When its slow score reaches 100, or its trend or network scores stand out, and until it has been fast for `recovery-duration` (30 min by default).",
         "Check the store's disk and network. It gets leaders back automatically. `pd-ctl scheduler config evict-slow-store-scheduler` shows the settings.";
+    StoreSaturated, "STORE_SATURATED", Attention, "{} cannot serve more reads",
+        "A store got more reads, but did not serve more. PD takes that level as its capacity, and moves reads to other stores.",
+        "Until the store serves more, or for 30 min after it has last been at that level.",
+        "Check the store's CPU, disk and quotas. If it is simply smaller than the others, lower its leader weight with `pd-ctl store weight`.";
     GcHeldBack, "GC_HELD_BACK", Attention, "Garbage collection is held back",
         "A transaction or a service, such as a backup or changefeed, still needs an old snapshot. Stores keep every version since then, so disks fill up and reads slow down.",
         "When that snapshot is older than 24 h, or when a GC record cannot be read.",

@@ -36,6 +36,7 @@ const FINDINGS = {
   STORE_UNREACHABLE: { word: "Unreachable" },
   STORE_FLAPPING: { word: "Flapping" },
   STORE_SLOW: { word: "Slow" },
+  STORE_SATURATED: { word: "Saturated" },
   PEER_DOWN: { word: "Cut off" },
   DRAIN_BLOCKED: { word: "Drain blocked" },
   HOLD_EXPIRING: { word: "Hold expiring" },

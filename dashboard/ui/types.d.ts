@@ -1,6 +1,51 @@
 // The responses of the v2 API as the page reads them, made from the server's types: `make generate`.
 // `null` is "not known", which is never the same as 0.
 
+/** The account of balancing under the present leader. Repairs, merges and requested operators do not count. */
+export interface BalanceAccount {
+  /** Time of the response, in ms since 1970. */
+  as_of_ms: number;
+  /** The last hour, and then the last day if this leader has led for more than an hour. */
+  periods: BalancePeriod[];
+  /** Which store is furthest from its target size now, in plain words. Null if no store has a target. */
+  sizes: string | null;
+}
+
+/** The copies and transfers for one cause. */
+export interface BalanceCost {
+  /** Their estimated size in bytes. */
+  bytes: number;
+  /** `load`, `sizes`, `leaders` or `tables`. */
+  cause: string;
+  /** Number of copied replicas. */
+  replicas: number;
+  /** Number of leader transfers, including those that a move needs. */
+  transfers: number;
+}
+
+/** The load of the busiest store with and without the changes for load. */
+export interface BalanceEffect {
+  /** The highest load of any store now, in percent of its share. */
+  percent: number;
+  /** The same if the moved Regions had their present load in their former places. */
+  percent_without: number;
+  /** The comparison in plain words. */
+  text: string;
+}
+
+/** What balancing has done in the last hour or day. */
+export interface BalancePeriod {
+  /** One row for each cause. */
+  causes: BalanceCost[];
+  load: BalanceEffect | null;
+  /** The length of the period in ms. */
+  period_ms: number;
+  /** The start of the period, or when this leader took over if that is later, in ms since 1970. */
+  since_ms: number;
+  /** The period in plain words, such as `in the last hour`. */
+  title: string;
+}
+
 /** One problem. It covers all cases with the same code and the same cause. */
 export interface Check {
   /** True if the problem affects every Region. */
@@ -48,7 +93,7 @@ export interface CheckCause {
 }
 
 /** The kind of problem that a check found. */
-export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "LEADER_CUT_OFF" | "HANDED_BACK" | "SWITCH_BLOCKED" | "TWO_ETCDS" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "STORE_FULL" | "STORE_FLAPPING" | "HOLD_EXPIRING" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "TIKV_PD_INSTALLED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "GC_STALLED" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "STORE_MAINTENANCE" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "RESOLVED_TS_STALLED" | "BACKUP_FAILING" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "TIMESTAMPS_PAUSED" | "DNS_FAILING" | "MEMBER_VERSIONS" | "MEMBER_CONFIG" | "ENCRYPTION_PARTIAL" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
+export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "LEADER_CUT_OFF" | "HANDED_BACK" | "SWITCH_BLOCKED" | "TWO_ETCDS" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "STORE_FULL" | "STORE_FLAPPING" | "HOLD_EXPIRING" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "TIKV_PD_INSTALLED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "GC_STALLED" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "STORE_MAINTENANCE" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "STORE_SATURATED" | "GC_HELD_BACK" | "RESOLVED_TS_STALLED" | "BACKUP_FAILING" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "TIMESTAMPS_PAUSED" | "DNS_FAILING" | "MEMBER_VERSIONS" | "MEMBER_CONFIG" | "ENCRYPTION_PARTIAL" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
 
 /** Something that happened in the cluster. */
 export interface Event {

@@ -62,7 +62,7 @@ pub use forecast::{
     CauseWork, ClusterChange, DurationBasis, Forecast, ForecastDuration, ForecastInput, StoreForecast,
     StoreLoad, UnplacedRegion,
 };
-pub use heat::HotPeer;
+pub use heat::{HotPeer, WorkKind};
 pub use index::{
     RangeFilter, RegionBatch, RegionCursor, RegionReader, RegionRef, RegionSummaries, ReplicaRules,
     ScannedRegions,

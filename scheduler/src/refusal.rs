@@ -268,6 +268,8 @@ pub enum Refusal {
     /// The balance of sizes has to make room before the store can take more load.
     #[error("store {0} holds more than its target size, so it has no room for busy replicas")]
     AboveTarget(StoreId),
+    #[error("store {0} holds far less than its target size, so it gives no more replicas away for its load")]
+    BelowTarget(StoreId),
     /// The replicas of a Region are kept apart by this label, and the other stores have enough values for all
     /// of them.
     #[error("store {store} has no {label} label, so no replica on it would count as apart from the others")]
@@ -351,7 +353,7 @@ macro_rules! refusal_kinds {
 }
 
 refusal_kinds! {
-    RecentlyLeft Resting TooLargeToMove AboveTarget LacksLabel
+    RecentlyLeft Resting TooLargeToMove AboveTarget BelowTarget LacksLabel
     UnknownRegion UnknownStore BadReport StaleEpoch StaleTerm Halted SwitchedOff SchedulerRemoved SchedulerPaused
     CheckerPaused NotPrepared IdsLacking TooManySplits OperatorRuns NoOperator NothingToDo OperatorLimit Joint NoLeader
     HoldsReplica HoldsNoReplica StoreLeaves StoreSilent StoreUnreached StoreBusy StoreStopping StoreDamaged AlmostFull

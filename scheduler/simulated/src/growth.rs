@@ -46,23 +46,27 @@ impl SimCluster {
                 too_large.push(*id);
             }
         }
-        too_large.into_iter().for_each(|id| self.halve(id));
+        for id in too_large {
+            self.halve(id);
+        }
     }
 
-    /// Splits a Region in the middle, with IDs from PD. If PD refuses, the store asks again after a second.
-    fn halve(&mut self, id: RegionId) {
+    /// Splits a Region in the middle, with IDs from PD, and returns the new part. None if that is not
+    /// possible now.
+    pub fn halve(&mut self, id: RegionId) -> Option<RegionId> {
         // Otherwise, both parts would have the unfinished change of the operator.
         if self.planner.operator(id).is_some() {
-            return;
+            return None;
         }
         let (key, meta) = (self.middle_key(id), &self.region(id.0).meta);
         let epoch = meta.epoch;
         // After very many splits at the same end, no key is left.
         if !meta.can_split_at(&key) {
-            return;
+            return None;
         }
-        let Ok(grant) = self.planner.handle_split_request(self.now, id, epoch, 1) else { return };
+        let grant = self.planner.handle_split_request(self.now, id, epoch, 1).ok()?;
         self.regions.get_mut(&id).unwrap().report.size_bytes /= 2;
         self.split(id, &[key], &grant.pieces);
+        Some(grant.pieces[0].region)
     }
 }

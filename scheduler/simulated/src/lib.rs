@@ -22,7 +22,7 @@ use scheduler::{
 
 pub use chance::Chance;
 pub use growth::SimGrowth;
-pub use load::SimLoad;
+pub use load::{SimCpu, SimLoad, SimReads};
 pub use regions::{SimRegion, SimRegions};
 
 /// A leader reports a silent peer as down after this time in ms.
@@ -68,6 +68,7 @@ pub struct SimStore {
     pub stale_replicas: u64,
     /// With limited bandwidth, the store needs this many times as long as others to receive a snapshot.
     pub slowness: u64,
+    pub cpu: SimCpu,
     /// When the store will have received all its snapshots, if the bandwidth is limited.
     receives_until: Time,
     /// The same for the snapshots that it sends.
@@ -81,6 +82,8 @@ pub struct SimCluster {
     pub regions: SimRegions,
     pub next_id: u64,
     pub effects: Vec<Effect>,
+    /// The snapshots that were sent, and their size.
+    pub copies: u64,
     pub moved_bytes: u64,
     /// The part of `moved_bytes` that was sent to a store in another zone.
     pub cross_zone_bytes: u64,
@@ -113,6 +116,9 @@ pub struct SimCluster {
     pub loads: BTreeMap<RegionId, SimLoad>,
     /// The real load of each Region wanders around its mean with this relative standard deviation.
     pub wander: f64,
+    /// Regions without load hibernate, and then report seldom.
+    pub hibernates: bool,
+    pub reads: SimReads,
     meters: load::Meters,
     stale_sizes: BTreeMap<RegionId, StaleSize>,
     /// The Regions that grow. All others keep their size.
@@ -166,6 +172,7 @@ impl SimCluster {
             regions: SimRegions::default(),
             next_id: 1_000_000,
             effects: Vec::new(),
+            copies: 0,
             moved_bytes: 0,
             cross_zone_bytes: 0,
             transfers: 0,
@@ -184,6 +191,8 @@ impl SimCluster {
             bandwidth_mib: None,
             loads: BTreeMap::new(),
             wander: 0.0,
+            hibernates: false,
+            reads: SimReads::default(),
             meters: load::Meters::new(seed),
             stale_sizes: BTreeMap::new(),
             growth: BTreeMap::new(),
@@ -215,6 +224,7 @@ impl SimCluster {
             damaged: BTreeSet::new(),
             stale_replicas: 0,
             slowness: 1,
+            cpu: SimCpu::default(),
             receives_until: Time(0),
             sends_until: Time(0),
         };
@@ -336,6 +346,7 @@ impl SimCluster {
         self.now = self.now.after_ms(100);
         if self.now.0.is_multiple_of(1_000) {
             self.grow();
+            self.serve();
             self.follow_loads();
         }
         self.store_heartbeats();
@@ -456,8 +467,9 @@ impl SimCluster {
                 (report.size_bytes, report.keys) = (stale.size_bytes, stale.keys);
             }
             let percent = load::noise(self.noise_percent, now, report.meta.id.0);
-            if let Some(load) = self.loads.get(&report.meta.id) {
-                self.meters.report(*load, &mut report, percent, now);
+            self.meters.report(&mut report, percent, now);
+            if self.hibernates && !self.loads.contains_key(&report.meta.id) {
+                region.heartbeat_at = now.after_ms(self.meters.hibernate(&report, now));
             }
             let is_behind = |p: &&Peer| {
                 region.catching_up.contains_key(&p.id) || region.sure_at.is_some() && p.id != report.leader.id

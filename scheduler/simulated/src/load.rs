@@ -1,12 +1,12 @@
 //! The load of Regions. It follows their replicas and leaders, and the planner learns of it only as it would
 //! from TiKV: stores report their totals and the reads of their busiest replicas, and leaders report the
-//! traffic of their Regions.
+//! traffic of their Regions. A store reports only the reads that it has served, and moves cost it capacity.
 
 use std::collections::BTreeMap;
 
-use scheduler::{LoadKind, PeerRole, RegionId, RegionReport, StoreId, StoreTraffic, Time, Traffic};
+use scheduler::{LoadKind, Peer, PeerRole, RegionId, RegionReport, StoreId, StoreTraffic, Time, Traffic};
 
-use super::{Chance, SimCluster, SimRegion};
+use super::{Chance, SimCluster, SimRegion, SimStore};
 
 /// Bytes per key, and keys per query.
 const KEY_BYTES: u64 = 100;
@@ -19,6 +19,14 @@ const LISTED_BYTES_MIN: u64 = 8 << 10;
 /// ms.
 const WANDER_MS: u64 = 10_000;
 const MEMORY_MS: f64 = 60_000.0;
+/// The leader of a hibernating Region reports this seldom, in ms.
+const HIBERNATING_MS: u64 = 300_000;
+/// The CPU time in seconds that each of the two stores needs for a MiB of a snapshot.
+const COPY_CPU_S_PER_MIB: f64 = 0.005;
+/// A Region serves no reads for this many seconds while its leader is transferred.
+const TRANSFER_S: f64 = 0.1;
+/// With a cold cache, a read needs this many times the CPU time.
+const COLD_FACTOR: f64 = 2.0;
 
 /// Bytes per second that are read from a Region and written to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,13 +47,56 @@ impl SimLoad {
     pub fn writes(written: u64) -> SimLoad {
         SimLoad { written, ..SimLoad::default() }
     }
+
+    /// The cores that its reads need on a usual store.
+    pub fn cores(&self) -> f64 {
+        self.read as f64 / QUERY_BYTES as f64 * self.query_cpu_us as f64 / 1e6
+    }
+}
+
+/// The CPU with which a store serves reads.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct SimCpu {
+    /// Reads that need more cores are not served. Clients do not slow down.
+    pub cores: f64,
+    /// The time that it needs for a query, relative to other stores.
+    pub slowness: f64,
+    /// The cores that it uses for work that belongs to no Region, such as `ANALYZE`.
+    pub other_cores: f64,
+    pub is_reported: bool,
+    /// TiKV reports the CPU time of each Region since version 8.5.7.
+    pub is_reported_by_region: bool,
+    /// The cache of a new leader is cold for this time in ms.
+    pub cold_ms: u64,
+}
+
+impl Default for SimCpu {
+    fn default() -> SimCpu {
+        SimCpu {
+            cores: f64::INFINITY,
+            slowness: 1.0,
+            other_cores: 0.0,
+            is_reported: true,
+            is_reported_by_region: true,
+            cold_ms: 0,
+        }
+    }
+}
+
+/// The CPU time of reads in the whole cluster so far, in seconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SimReads {
+    pub wanted_s: f64,
+    pub unserved_s: f64,
 }
 
 /// Bytes and CPU time of a store, either per second or since its last heartbeat.
 #[derive(Clone, Default)]
 struct Work {
     /// The bytes that are read from each replica, and the CPU time in seconds that this takes.
-    reads: BTreeMap<RegionId, (f64, f64)>,
+    reads: Vec<(RegionId, f64, f64)>,
+    /// The CPU time of all its reads, and of its other work.
+    cpu_s: f64,
     /// The writes to all its replicas, and to those that lead.
     written: f64,
     written_as_leader: f64,
@@ -54,31 +105,47 @@ struct Work {
 #[derive(Default)]
 struct StoreMeter {
     rates: Work,
+    /// The seconds for which `rates` have applied and are not counted yet, and those of them that were
+    /// served.
+    seconds: f64,
+    served_s: f64,
     counted: Work,
-    counted_until: Time,
+    /// The CPU time that its snapshots still need.
+    copying_s: f64,
     reported: Option<Time>,
+}
+
+#[derive(Default)]
+struct RegionMeter {
+    /// The logarithm of the factor by which the Region is off its mean load now.
+    deviation: f64,
+    /// The bytes that were read from the leader and written since the last heartbeat.
+    read: f64,
+    written: f64,
+    /// The store and the time of the last heartbeat.
+    reported: Option<(StoreId, Time)>,
+    is_hibernating: bool,
+    cold_until: Time,
 }
 
 /// What the stores and leaders have counted.
 #[derive(Default)]
 pub(super) struct Meters {
     stores: BTreeMap<StoreId, StoreMeter>,
-    /// The store and the time of the last heartbeat of each Region with load.
-    reported: BTreeMap<RegionId, (StoreId, Time)>,
-    /// The logarithm of the factor by which each Region is off its mean load now.
-    deviations: BTreeMap<RegionId, f64>,
+    regions: BTreeMap<RegionId, RegionMeter>,
     chance: Chance,
     /// What the rates were computed from. With a million Regions, that takes longer than the planner.
     basis: (u64, BTreeMap<RegionId, SimLoad>),
+    /// The bytes per second that are read from the leader of each Region and written, and since when.
+    rates: (Vec<(RegionId, f64, f64)>, Time),
 }
 
 impl StoreMeter {
-    fn count(&mut self, now: Time) {
-        let seconds = now.ms_since(std::mem::replace(&mut self.counted_until, now)) as f64 / 1_000.0;
-        for (region, (bytes, cpu_s)) in &self.rates.reads {
-            let counted = self.counted.reads.entry(*region).or_default();
-            *counted = (counted.0 + bytes * seconds, counted.1 + cpu_s * seconds);
-        }
+    fn count(&mut self) {
+        let (seconds, served_s) = (std::mem::take(&mut self.seconds), std::mem::take(&mut self.served_s));
+        let reads = self.rates.reads.iter();
+        self.counted.reads.extend(reads.map(|(id, bytes, cpu_s)| (*id, bytes * served_s, cpu_s * served_s)));
+        self.counted.cpu_s += self.rates.cpu_s * served_s;
         self.counted.written += self.rates.written * seconds;
         self.counted.written_as_leader += self.rates.written_as_leader * seconds;
     }
@@ -89,26 +156,51 @@ impl Meters {
         Meters { chance: Chance(seed), ..Meters::default() }
     }
 
-    fn factor(&self, region: RegionId) -> f64 {
-        self.deviations.get(&region).map_or(1.0, |deviation| deviation.exp())
-    }
-
     /// Adds the traffic to a heartbeat of the leader. A new leader has counted nothing yet, and reports that
     /// for the whole time since its store started.
-    pub fn report(&mut self, load: SimLoad, report: &mut RegionReport, percent: u64, now: Time) {
+    pub fn report(&mut self, report: &mut RegionReport, percent: u64, now: Time) {
         let (region, leader) = (report.meta.id, report.leader.store);
-        report.interval_s = match self.reported.insert(region, (leader, now)) {
-            Some((store, at)) if store == leader => now.0 / 1_000 - at.0 / 1_000,
-            Some(_) => return report.interval_s = 3_600,
-            None => report.interval_s,
+        let Some(meter) = self.regions.get_mut(&region) else { return };
+
+        // The traffic since the rates last changed is counted later, so it is taken off in advance.
+        let (rates, since) = &self.rates;
+        let rates = rates.binary_search_by_key(&region, |(id, ..)| *id).map(|at| rates[at]);
+        let (_, read, written) = rates.unwrap_or_default();
+        let seconds = now.ms_since(*since) as f64 / 1_000.0;
+        let read = std::mem::replace(&mut meter.read, -read * seconds) + read * seconds;
+        let written = std::mem::replace(&mut meter.written, -written * seconds) + written * seconds;
+
+        let Some((_, at)) = meter.reported.replace((leader, now)).filter(|(store, _)| *store == leader)
+        else {
+            return report.interval_s = 3_600;
         };
-        let seconds = (report.interval_s * percent) as f64 / 100.0 * self.factor(region);
-        let readers = if load.has_follower_reads { report.meta.peers.len() as f64 } else { 1.0 };
-        let reads = traffic(load.read as f64 * seconds / readers);
-        let writes = traffic(load.written as f64 * seconds);
+        report.interval_s = now.0 / 1_000 - at.0 / 1_000;
+        let scale = (report.interval_s * percent * 10) as f64 / now.ms_since(at).max(1) as f64;
+        let (reads, writes) = (traffic(read * scale), traffic(written * scale));
         (report.flow.bytes_read, report.flow.keys_read) = (reads.bytes, reads.keys);
         (report.flow.bytes_written, report.flow.keys_written) = (writes.bytes, writes.keys);
         (report.queries.read, report.queries.written) = (reads.queries, writes.queries);
+    }
+
+    /// Lets an idle Region hibernate. Returns the time until its next heartbeat in ms.
+    pub fn hibernate(&mut self, report: &RegionReport, now: Time) -> u64 {
+        let meter = self.regions.entry(report.meta.id).or_default();
+        (meter.is_hibernating, meter.reported) = (true, Some((report.leader.store, now)));
+        HIBERNATING_MS
+    }
+
+    /// Both stores spend CPU time on a snapshot.
+    pub fn copy(&mut self, stores: [StoreId; 2], bytes: u64) {
+        for store in stores {
+            self.stores.entry(store).or_default().copying_s += (bytes >> 20) as f64 * COPY_CPU_S_PER_MIB;
+        }
+    }
+
+    /// The cache of the Region's new leader is cold until then. Returns the CPU time of the reads that the
+    /// transfer has cost.
+    pub fn transfer(&mut self, region: RegionId, load: SimLoad, cold_until: Time) -> f64 {
+        self.regions.entry(region).or_default().cold_until = cold_until;
+        load.cores() * TRANSFER_S
     }
 }
 
@@ -126,95 +218,150 @@ fn traffic(bytes: f64) -> Traffic {
 impl SimCluster {
     /// The mean load of each store in bytes per second.
     pub fn store_loads(&self, kind: LoadKind) -> Vec<u64> {
-        let rates = self.rates(|_| 1.0);
         let load = |work: &Work| match kind {
-            LoadKind::Read => work.reads.values().map(|(bytes, _)| bytes).sum(),
+            LoadKind::Read => work.reads.iter().map(|(_, bytes, _)| bytes).sum(),
             LoadKind::Write => work.written,
         };
-        self.stores.keys().map(|store| rates.get(store).map_or(0.0, load).round() as u64).collect()
+        self.rates(|_| (1.0, 1.0)).values().map(|work| load(work).round() as u64).collect()
     }
 
-    /// The cores that each store needs for its reads on average.
+    /// The cores that each store needs for its reads on average, with warm caches.
     pub fn read_cores(&self) -> Vec<f64> {
-        let rates = self.rates(|_| 1.0);
-        let cores = |work: &Work| work.reads.values().map(|(_, cpu_s)| cpu_s).sum();
-        self.stores.keys().map(|store| rates.get(store).map_or(0.0, cores)).collect()
+        self.rates(|_| (1.0, 1.0)).values().map(|work| work.cpu_s).collect()
+    }
+
+    /// Serves the reads of the last second, as far as the stores can.
+    pub(super) fn serve(&mut self) {
+        for (id, meter) in &mut self.meters.stores {
+            let copying = meter.copying_s.min(1.0);
+            let wanted = meter.rates.cpu_s;
+            let unserved = (wanted + copying - self.stores[id].cpu.cores).clamp(0.0, wanted);
+            meter.copying_s -= copying;
+            meter.seconds += 1.0;
+            meter.served_s += if unserved > 0.0 { 1.0 - unserved / wanted } else { 1.0 };
+            self.reads.wanted_s += wanted;
+            self.reads.unserved_s += unserved;
+        }
     }
 
     /// Lets the load wander, and follow the Regions that have changed.
     pub(super) fn follow_loads(&mut self) {
-        let wanders = self.wander > 0.0 && self.now.0.is_multiple_of(WANDER_MS);
-        let meters = &mut self.meters;
-        if wanders {
-            let kept = (-(WANDER_MS as f64) / MEMORY_MS).exp();
-            for region in self.loads.keys() {
-                let deviation = meters.deviations.entry(*region).or_default();
-                *deviation =
-                    kept * *deviation + (1.0 - kept * kept).sqrt() * self.wander * meters.chance.normal();
-            }
-        }
+        let (now, meters) = (self.now, &mut self.meters);
+        let wanders = self.wander > 0.0 && now.0.is_multiple_of(WANDER_MS);
         if !wanders && meters.basis.0 == self.regions.version && meters.basis.1 == self.loads {
             return;
         }
+
+        let seconds = now.ms_since(meters.rates.1) as f64 / 1_000.0;
+        for (id, read, written) in meters.rates.0.drain(..) {
+            let meter = meters.regions.entry(id).or_default();
+            (meter.read, meter.written) = (meter.read + read * seconds, meter.written + written * seconds);
+        }
+        meters.rates.1 = now;
+
+        let kept = (-(WANDER_MS as f64) / MEMORY_MS).exp();
+        let mut factors = Vec::with_capacity(self.loads.len());
+        for (id, load) in &self.loads {
+            let meter = meters.regions.entry(*id).or_default();
+            if wanders {
+                let step = (1.0 - kept * kept).sqrt() * self.wander * meters.chance.normal();
+                meter.deviation = kept * meter.deviation + step;
+            }
+            if std::mem::take(&mut meter.is_hibernating)
+                && let Some(region) = self.regions.get_mut(id)
+            {
+                region.heartbeat_at = region.heartbeat_at.min(now.after_ms(self.region_interval_ms));
+            }
+            if meter.reported.is_none() {
+                meter.reported = self.regions.get(id).map(|region| (region.report.leader.store, now));
+            }
+            let factor = meter.deviation.exp();
+            let readers = if load.has_follower_reads { self.planner.config().max_replicas } else { 1 };
+            meters.rates.0.push((
+                *id,
+                load.read as f64 * factor / readers as f64,
+                load.written as f64 * factor,
+            ));
+            factors.push((factor, if now < meter.cold_until { COLD_FACTOR } else { 1.0 }));
+        }
         meters.basis = (self.regions.version, self.loads.clone());
-        let mut rates = self.rates(|region| self.meters.factor(region));
-        for store in self.stores.keys() {
-            let meter = self.meters.stores.entry(*store).or_default();
-            meter.count(self.now);
-            meter.rates = rates.remove(store).unwrap_or_default();
+
+        for (store, rates) in self.rates(|nth| factors[nth]) {
+            let meter = self.meters.stores.entry(store).or_default();
+            meter.count();
+            meter.rates = rates;
         }
     }
 
-    /// The work per second of all stores that have any.
-    fn rates(&self, factor: impl Fn(RegionId) -> f64) -> BTreeMap<StoreId, Work> {
-        let mut stores: BTreeMap<StoreId, Work> = BTreeMap::new();
-        for (id, load) in &self.loads {
+    /// The work per second of all stores. `factors` multiply the load and the CPU time of the nth Region with
+    /// load.
+    fn rates(&self, factors: impl Fn(usize) -> (f64, f64)) -> BTreeMap<StoreId, Work> {
+        let idle = |store: &SimStore| Work {
+            cpu_s: if store.alive { store.cpu.other_cores } else { 0.0 },
+            ..Work::default()
+        };
+        let mut stores: BTreeMap<StoreId, Work> =
+            self.stores.iter().map(|(id, it)| (*id, idle(it))).collect();
+        for (nth, (id, load)) in self.loads.iter().enumerate() {
             let is_led = |region: &&SimRegion| self.alive(region.report.leader.store);
             let Some(SimRegion { report, catching_up, .. }) = self.regions.get(id).filter(is_led) else {
                 continue;
             };
-            let (read, written) = (load.read as f64 * factor(*id), load.written as f64 * factor(*id));
-            let peers = report.meta.peers.iter();
-            let peers =
-                peers.filter(|p| !p.is_witness && self.alive(p.store) && !catching_up.contains_key(&p.id));
-            let readers = peers.clone().filter(|p| {
+            let has_data =
+                |p: &&Peer| !p.is_witness && self.alive(p.store) && !catching_up.contains_key(&p.id);
+            let is_read = |p: &&Peer| {
                 p.id == report.leader.id || load.has_follower_reads && p.role != PeerRole::Learner
-            });
-            let read = read / readers.clone().count() as f64;
-            let cpu_s = read * load.query_cpu_us as f64 / QUERY_BYTES as f64 / 1e6;
-            for peer in readers {
-                stores.entry(peer.store).or_default().reads.insert(*id, (read, cpu_s));
-            }
+            };
+            let peers = report.meta.peers.iter().filter(has_data);
+            let (factor, cpu_factor) = factors(nth);
+            let part = factor / report.meta.peers.iter().filter(is_read).filter(has_data).count() as f64;
             for peer in peers {
-                stores.entry(peer.store).or_default().written += written;
+                let work = stores.entry(peer.store).or_default();
+                work.written += load.written as f64 * factor;
+                if peer.id == report.leader.id {
+                    work.written_as_leader += load.written as f64 * factor;
+                }
+                if is_read(&peer) {
+                    let cpu_s = load.cores() * part * cpu_factor * self.stores[&peer.store].cpu.slowness;
+                    work.reads.push((*id, load.read as f64 * part, cpu_s));
+                    work.cpu_s += cpu_s;
+                }
             }
-            stores.entry(report.leader.store).or_default().written_as_leader += written;
         }
         stores
     }
 
     /// What the store has counted since its last heartbeat.
     pub(super) fn traffic(&mut self, store: StoreId) -> StoreTraffic {
-        let (now, meter) = (self.now, self.meters.stores.entry(store).or_default());
-        meter.count(now);
-        let work = std::mem::take(&mut meter.counted);
+        let (now, cpu) = (self.now, self.stores[&store].cpu);
+        let meter = self.meters.stores.entry(store).or_default();
+        meter.count();
+        let mut work = std::mem::take(&mut meter.counted);
+
         // The first heartbeat of a process covers no time.
         let is_recent = |at: &Time| *at >= self.stores[&store].died;
-        let ms = meter.reported.replace(now).filter(is_recent).map_or(0, |at| now.ms_since(at));
-        let (interval_s, percent) = (ms / 1_000, noise(self.noise_percent, now, store.0));
-        let scale = (interval_s * percent * 10) as f64 / ms.max(1) as f64;
-        let reads = |(bytes, cpu_s): (f64, f64)| Traffic {
-            cpu_percent: (cpu_s * scale * 100.0 / interval_s.max(1) as f64) as u64,
+        let since = meter.reported.replace(now).filter(is_recent);
+        let interval_s = since.map_or(0, |at| now.0 / 1_000 - at.0 / 1_000);
+        let scale = if interval_s > 0 { noise(self.noise_percent, now, store.0) as f64 / 100.0 } else { 0.0 };
+        let reads = |bytes: f64, cpu_s: f64, has_cpu: bool| Traffic {
+            cpu_percent: if has_cpu { (cpu_s * scale * 100.0 / interval_s.max(1) as f64) as u64 } else { 0 },
             ..traffic(bytes * scale)
         };
-        let mut regions: Vec<_> = work.reads.iter().map(|(region, read)| (*region, reads(*read))).collect();
+
+        work.reads.sort_by_key(|(region, ..)| *region);
+        let of_region = |parts: &[(RegionId, f64, f64)]| {
+            let (bytes, cpu_s) = parts.iter().fold((0.0, 0.0), |sum, it| (sum.0 + it.1, sum.1 + it.2));
+            (parts[0].0, reads(bytes, cpu_s, cpu.is_reported && cpu.is_reported_by_region))
+        };
+        let mut regions: Vec<_> = work.reads.chunk_by(|a, b| a.0 == b.0).map(of_region).collect();
         regions.retain(|(_, read)| read.bytes >= LISTED_BYTES_MIN * interval_s || read.cpu_percent > 0);
         regions.sort_by_key(|(_, read)| std::cmp::Reverse((read.cpu_percent, read.bytes)));
         regions.truncate(LISTED_MAX);
-        let read = work.reads.values().fold((0.0, 0.0), |sum, read| (sum.0 + read.0, sum.1 + read.1));
+
+        let read = reads(work.reads.iter().map(|(_, bytes, _)| bytes).sum(), work.cpu_s, cpu.is_reported);
         // Each replica stores what is written, and only the leader executes the queries.
         let queries = traffic(work.written_as_leader * scale).queries;
         let written = Traffic { queries, ..traffic(work.written * scale) };
-        StoreTraffic { store, interval_s, read: reads(read), written, regions }
+        StoreTraffic { store, interval_s, read, written, regions }
     }
 }

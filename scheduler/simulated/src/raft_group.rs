@@ -90,6 +90,10 @@ impl SimCluster {
                     return;
                 }
                 self.transfers += 1;
+                if let Some(load) = self.loads.get(&command.region) {
+                    let cold_until = now.after_ms(target.cpu.cold_ms);
+                    self.reads.unserved_s += self.meters.transfer(command.region, *load, cold_until);
+                }
                 report.leader = peer;
                 report.term += 1;
                 region.sure_at = Some(now.after_ms(UNSURE_MS));
@@ -115,6 +119,8 @@ impl SimCluster {
             assert!(!uses_witnesses || !report.leader.is_witness, "a witness sends no snapshot");
             let bytes = data_bytes(report, &peer);
             self.moved_bytes += bytes;
+            self.copies += 1;
+            self.meters.copy([command.store, peer.store], bytes);
             let zone = |store| self.stores[&store].labels.iter().find(|label| label.key == "zone");
             self.cross_zone_bytes += if zone(command.store) == zone(peer.store) { 0 } else { bytes };
             let arrived = match self.bandwidth_mib {

@@ -10,9 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use super::{TableSpread, Targets};
-use crate::cluster::{
-    Cluster, Counted, LEADER_RATIO_MIN, Merit, Store, check_has_leaders, may_give_leader, may_lead,
-};
+use crate::cluster::{Cluster, Counted, Merit, Store, check_has_leaders, may_give_leader, may_lead};
 use crate::index::{ListRole, Slot, flag};
 use crate::model::{RegionId, RegionView, StoreHealth, StoreId, StoreState, Time, Weight};
 use crate::operator::TargetRole;
@@ -20,6 +18,10 @@ use crate::store_map::StoreMap;
 
 /// Transfers in one chain.
 const CHAIN_MAX: usize = 16;
+
+/// A Region whose load matters moves for the counts alone only to a store with at most this percent of the
+/// leaders of its own. Evening out the last few would disturb more clients than it is worth.
+const LOADED_PERCENT_MAX: u128 = 90;
 
 /// A planned transfer of one leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +103,7 @@ pub(crate) fn plan_table_leaders(
     let mut pairs: Vec<[Transfer; 2]> = Vec::new();
     let index = &cluster.index;
     let transfer = |slot: Slot, from, to, pairs: &[[Transfer; 2]]| {
-        let (region, of_load) = (index.counters(slot).id(), merits(cluster, slot, from, to).0);
+        let (region, of_load) = (index.counters(slot).id(), merits(cluster, slot, from, to, true).0);
         let is_possible = index.role_on(slot, to) == Some(ListRole::Follower)
             && is_free(cluster, slot, now)
             && cluster.stores.get(from).is_some_and(|store| may_give_leader(cluster, store).is_ok())
@@ -116,7 +118,7 @@ pub(crate) fn plan_table_leaders(
         let is_other = |slot: &Slot| {
             index.role_on(*slot, from).is_some()
                 && cluster.large_table(*slot).is_none_or(|(other, _)| other != table)
-                && merits(cluster, *slot, to, from).1 != Merit::Harms
+                && merits(cluster, *slot, to, from, true).1 != Merit::Harms
         };
         let mut others = index.store(to)?.role(ListRole::Leader).sample(cluster.rotation).filter(is_other);
         let back = others.find_map(|slot| transfer(slot, to, from, &pairs))?;
@@ -203,14 +205,14 @@ impl Search<'_> {
         }
         let mut came_by: BTreeMap<StoreId, Transfer> = BTreeMap::new();
         let mut ring = VecDeque::from([source]);
-        let is_moving = self.planned.is_moving;
+        let (is_moving, mut is_held_by_load) = (self.planned.is_moving, false);
         let after = |s: &StoreId| self.leads.get(*s).map_or(u128::MAX, |lead| lead.with_one_more);
         for _ in 0..if is_moving { 1 } else { CHAIN_MAX } {
             let mut next_ring = VecDeque::new();
             let mut has_lowest = false;
             while let Some(from) = ring.pop_front().filter(|_| !has_lowest && came_by.len() + 1 < pool.stores)
             {
-                for (to, region) in self.arcs(from, pool) {
+                for (to, region) in self.arcs(from, pool, &mut is_held_by_load) {
                     if to != source && !came_by.contains_key(&to) {
                         came_by.insert(to, Transfer { region, from, to });
                         next_ring.push_back(to);
@@ -224,6 +226,10 @@ impl Search<'_> {
             let end = ends.min_by_key(|s| (after(s), **s));
             if let Some(end) = end {
                 return Some(chain_to(*end, source, &came_by));
+            }
+            // A detour around the load would cost several transfers for a count that matters less.
+            if is_held_by_load {
+                return None;
             }
             if next_ring.is_empty() {
                 break;
@@ -241,13 +247,18 @@ impl Search<'_> {
 
     /// For each store that can take a leadership from `from`, the first suitable Region that harms neither
     /// load nor table, or else the first suitable one. The search ends early at the best store of the pool.
-    fn arcs(&self, from: StoreId, pool: LeaderPool) -> BTreeMap<StoreId, RegionId> {
+    fn arcs(
+        &self,
+        from: StoreId,
+        pool: LeaderPool,
+        is_held_by_load: &mut bool,
+    ) -> BTreeMap<StoreId, RegionId> {
         let mut found: BTreeMap<StoreId, RegionId> = BTreeMap::new();
         let index = &self.cluster.index;
         let Some(lists) = index.store(from) else { return BTreeMap::new() };
         let rules = &self.cluster.rules;
         let limits_leaders = rules.limit_leaders();
-        let mut has_best = false;
+        let (own, mut has_best) = (self.leads.get(from).map_or(0, |lead| lead.now), false);
         let mut makeshifts: BTreeMap<StoreId, RegionId> = BTreeMap::new();
         for slot in lists.role(ListRole::Leader).sample(self.cluster.rotation) {
             let region = index.counters(slot).id();
@@ -266,10 +277,11 @@ impl Search<'_> {
                 {
                     continue;
                 }
-                match merits(self.cluster, slot, from, store) {
+                let is_far = lead.with_one_more.saturating_mul(100) <= own.saturating_mul(LOADED_PERCENT_MAX);
+                match merits(self.cluster, slot, from, store, is_far) {
                     // The balance of load would undo it.
-                    (Merit::Harms, _) if self.cluster.leader_ratio(store, from) >= LEADER_RATIO_MIN => {}
-                    (Merit::Harms, _) | (Merit::Neutral, Merit::Harms) => {
+                    (Merit::Harms, _) => *is_held_by_load = true,
+                    (Merit::Neutral, Merit::Harms) => {
                         makeshifts.entry(store).or_insert(region);
                     }
                     (_, _) => {
@@ -299,16 +311,21 @@ fn is_free(cluster: &Cluster, slot: Slot, now: Time) -> bool {
         && !cluster.awaits_repair(id)
         && !cluster.scattered.holds(id, now)
         && cluster.check_balance(slot).is_ok()
-        && !cluster.is_placed_by_load(slot)
         && !cluster.is_in_spread_range(slot)
 }
 
-/// The merits of a transfer for the load and for the Region's table.
-fn merits(cluster: &Cluster, slot: Slot, from: StoreId, to: StoreId) -> (Merit, Merit) {
-    let shift = cluster.heat.footprint(slot, &cluster.index).map(|footprint| footprint.transfer(to));
-    let of_load = shift.map(|shift| cluster.merit_for_load(from, &shift, |_| Default::default()));
+/// The merits of a transfer for the load and for the Region's table. A hot Region must help the load, and so
+/// must any whose load matters, unless the counts `are_far` apart.
+fn merits(cluster: &Cluster, slot: Slot, from: StoreId, to: StoreId, are_far: bool) -> (Merit, Merit) {
+    let load = cluster.heat.footprint(slot, &cluster.index).and_then(|it| cluster.transfer_of(&it, to));
+    let of_load =
+        match load.map_or(Merit::Neutral, |load| cluster.merit_for_load(&load, |_| Default::default())) {
+            Merit::Neutral if cluster.is_placed_by_load(slot) => Merit::Harms,
+            Merit::Neutral if !are_far && load.is_some_and(|load| cluster.is_pressing(&load)) => Merit::Harms,
+            merit => merit,
+        };
     let of_table = |(_, counts)| cluster.merit_for_table(counts, Counted::Leaders, (from, 0.0), (to, 0.0));
-    (of_load.unwrap_or(Merit::Neutral), cluster.large_table(slot).map_or(Merit::Neutral, of_table))
+    (of_load, cluster.large_table(slot).map_or(Merit::Neutral, of_table))
 }
 
 fn chain_to(end: StoreId, source: StoreId, came_by: &BTreeMap<StoreId, Transfer>) -> Vec<Transfer> {

@@ -27,6 +27,8 @@ const LISTS_MAX: usize = 256;
 /// A store is overfilled beyond this ratio to its target size, plus this many Regions.
 const OVERFILLED_RATIO: f64 = 1.1;
 const OVERFILLED_REGIONS: f64 = 8.0;
+/// See [`Targets::is_underfilled`].
+const UNDERFILLED_RATIO: f64 = 0.75;
 
 /// The targets of all stores. They are kept until the stores, the rule lists or the weights change, or more
 /// than 1 % of the data changes or gets another list.
@@ -147,9 +149,16 @@ impl Targets {
         self.goal(store).map(|goal| goal.leaders)
     }
 
-    /// True when the store is clearly below its target size.
-    pub fn lacks_data(&self, cluster: &Cluster, store: StoreId) -> bool {
-        self.goal(store).is_some_and(|goal| cluster.virtual_weight_kib(store) < below_band(goal.kib as u64))
+    /// True when one store is above its target size, and the other clearly below its own.
+    pub fn needs_move(&self, cluster: &Cluster, from: StoreId, to: StoreId) -> bool {
+        self.goal(from).is_some_and(|goal| cluster.virtual_weight_kib(from) > goal.kib as u64)
+            && self.goal(to).is_some_and(|goal| cluster.virtual_weight_kib(to) < below_band(goal.kib as u64))
+    }
+
+    /// True when the store is so far below its target size that it gives no more replicas away for its load.
+    pub fn is_underfilled(&self, cluster: &Cluster, store: StoreId) -> bool {
+        self.goal(store)
+            .is_some_and(|goal| (cluster.virtual_weight_kib(store) as f64) < goal.kib * UNDERFILLED_RATIO)
     }
 
     /// True when the store is so far above its target size that its size counts more than its load.

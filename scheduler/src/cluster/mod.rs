@@ -15,6 +15,7 @@ mod last_resort;
 mod limits;
 mod missed_peers;
 mod pauses;
+mod payoff;
 mod repair_queue;
 mod scatter_groups;
 mod scatter_queue;
@@ -52,10 +53,11 @@ pub(crate) use free_locations::FreeLocations;
 pub(crate) use last_resort::LastResort;
 pub use limits::LimitState;
 pub use pauses::{CheckerName, Pause, SchedulerState};
+pub(crate) use payoff::{LoadMove, Merit, Payoff};
 pub(crate) use repair_queue::RepairQueue;
 pub(crate) use scatter_groups::{GroupShare, ScatterGroups};
 pub use scheduler_name::SchedulerName;
-pub(crate) use shares::{Capacity, LEADER_RATIO_MIN, Merit, Peers, Share};
+pub(crate) use shares::{Capacity, Peers, Share};
 pub use slow_network::NetworkSlowStore;
 pub(crate) use slow_stores::SlowStores;
 pub use stores::{DISCONNECTED_MS, RECORD_MS_MAX};
@@ -210,7 +212,7 @@ impl Cluster {
 
     pub fn configure(&mut self, config: Config) {
         self.stores.set_location_labels(&config.location_labels);
-        self.heat.set_rates_min(config.scheduler_settings.hot_rates_min);
+        self.heat.configure(&config.scheduler_settings);
         self.index.list_witnesses(config.enable_witness);
         self.pauses.retain_ranges(|name| config.scheduler_settings.scatter_ranges.contains_key(name));
         self.config = config;
@@ -317,8 +319,8 @@ impl Cluster {
         }
     }
 
-    /// True when the Region is placed by its load. The balance of sizes and leaders then leaves it where it
-    /// is, and it does not merge.
+    /// True when the Region is placed by its load. It then moves only where that evens out the load, and does
+    /// not merge.
     pub fn is_placed_by_load(&self, slot: Slot) -> bool {
         let by_load = [SchedulerName::BalanceHotRegion, SchedulerName::GrantHotRegion];
         self.heat.is_hot(slot, &self.index)

@@ -1,27 +1,38 @@
-//! The model of a store's load that all decisions use: what the store carries once the running operators are
-//! done, and its share of the load of the stores that could take its work. Their ratio is the store's *level*
-//! in a measure, so 1 is even.
+//! The model of a store's load that all decisions use: its work once the running operators are done, and its
+//! share of the work of the stores that could take it. Their ratio is the store's *level*, so 1 is even.
+//!
+//! Each period of a store's history is compared with the same period of the others, so a change that all of
+//! them share cancels out.
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, SchedulerName};
-use crate::config::HotBalance;
-use crate::heat::{
-    HOT_RATIO, MEASURES, Measures, REPORTS_MIN, STORE_PART_MIN, Shift, is_replicated, meaning,
-};
+use super::Cluster;
+use crate::heat::{Gauge, HOT_RATIO, Measures, PERIOD_S, PERIODS, STORE_PART_MIN, Work, WorkKind};
 use crate::index::{ListRole, Slot};
-use crate::model::{Load, LoadKind, RegionId, StoreId};
+use crate::model::{RegionId, StoreId, Time};
 use crate::store_map::StoreMap;
 
 /// A store with weight 0 counts with this one, so that any load is too much for it.
 const WEIGHT_MIN: f64 = 0.001;
 /// Levels that differ by less than this count as equal when a store is chosen.
 const LEVEL_STEP: f64 = 0.05;
-
-/// Load goes before leader counts while one store has at least this many leaders for each of another one.
-/// Beyond that, only hot Regions make the counts less even, because rolling restarts wait until a store has
-/// most of its leaders again.
-pub(crate) const LEADER_RATIO_MIN: f64 = 0.75;
+/// A store from this level on is avoided even for Regions that are not hot.
+const BUSY_LEVEL: f64 = 1.25;
+/// A store whose capacity is known gets at most this part of it.
+const CAPACITY_PART: f64 = 0.8;
+/// The numbers of periods over which a level can have lasted. Noise explains as much of their mean as the
+/// second number times the usual step between two periods.
+const SPANS: [(usize, f64); 8] =
+    [(2, 7.0), (3, 6.5), (4, 6.0), (6, 5.3), (9, 4.7), (13, 4.3), (20, 4.0), (PERIODS, 3.3)];
+/// The history is too short to tell the noise well, so each evaluation has only this part in it.
+const NOISE_PART: f64 = 0.005;
+/// Stores report at different times, so this part of a change that they all share looks like noise.
+const TIDE_NOISE: f64 = 0.15;
+/// An imbalance counts when the distance of a level from 1, times the seconds for which it has lasted,
+/// reaches this. Hardly a move pays before.
+const IMBALANCE_MIN: f64 = 5.0;
+/// The present level is the mean of all periods, but within the range of this many recent ones.
+const RECENT_PERIODS: usize = 3;
 
 /// A set of stores that can take each other's work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,227 +48,270 @@ pub(crate) enum Peers {
 pub(crate) struct Capacity {
     /// For reads, and for the queries that write. None while the store is to have no leaders.
     pub serving: Option<(Peers, f64)>,
-    /// For the bytes and keys that every replica writes.
+    /// For what every replica writes.
     pub storing: (Peers, f64),
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Share {
-    capacity: Capacity,
-    /// The load that the store has if all are even. 0 in measures that do not count.
-    pub fair: Measures,
-    /// How far noise may have taken the level from its true value.
-    pub noise: Measures,
-    /// The load of the mean Region of these stores.
-    mean_region: Measures,
-    /// The factor of each squared difference from `fair` in the strain.
-    scale: Measures,
+    holding: Peers,
+    /// None for a kind of work that does not count.
+    levels: [Option<Record>; 3],
+    /// [`Gauge::moved`] when the levels were computed.
+    moved: Work,
+}
+
+/// One kind of a store's work in the last minutes, compared with its share.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Record {
+    pub peers: Peers,
+    /// The work that the store has if all are even.
+    pub fair: f64,
+    /// That is less than its weight would give it, because of its capacity.
+    pub is_limited: bool,
+    /// The work of the mean Region of these stores.
+    pub mean_region: f64,
+    /// The usual step of the level between two periods, and its mean over a longer time.
+    pub noise: f64,
+    mean_noise: f64,
+    level: f64,
+    /// The mean level in each of [`SPANS`], as far as the history reaches, and the last two levels in order.
+    means: [f64; SPANS.len()],
+    last: (f64, f64),
+    spans: usize,
+    /// Since when the mean of all periods has been uneven.
+    pub uneven_since: Time,
+    /// The distance of the level from 1 times its seconds, if it is more uneven than noise explains.
+    pub imbalance: Option<f64>,
+}
+
+/// A [`Record`], with the work that has moved since it was made.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Level<'a> {
+    pub record: &'a Record,
+    pub now: f64,
 }
 
 pub(crate) type Shares = StoreMap<Share>;
 
-/// What a change does to the balance of load or of a table, from the best to the worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Merit {
-    Helps,
-    Neutral,
-    Harms,
-}
-
-/// The stores that are compared with each other, together.
-#[derive(Default)]
-struct Total {
-    load: Measures,
-    highest: Measures,
+/// A store among its peers.
+struct Member<'a> {
+    store: StoreId,
+    gauge: &'a Gauge,
     weight: f64,
-    stores: f64,
-    regions: f64,
-}
-
-impl Total {
-    fn add(&mut self, load: Measures, weight: f64, regions: u64) {
-        self.load += load;
-        self.regions += regions as f64;
-        self.highest = Measures::from_fn(|m| self.highest[m].max(load[m]));
-        (self.weight, self.stores) = (self.weight + weight.max(WEIGHT_MIN), self.stores + 1.0);
-    }
-}
-
-impl Capacity {
-    const fn of(&self, measure: usize) -> Option<(Peers, f64)> {
-        if is_replicated(measure) { Some(self.storing) } else { self.serving }
-    }
+    is_limited: bool,
+    /// One kind of its work in each period, once its running operators are done.
+    history: [f64; PERIODS],
+    periods: usize,
 }
 
 impl Share {
-    /// The stores with which this one is compared. None if the measure does not count for it.
-    pub fn peers(&self, measure: usize) -> Option<Peers> {
-        self.capacity.of(measure).filter(|_| self.fair[measure] > 0.0).map(|(peers, _)| peers)
-    }
-
     pub fn exchanges_replicas(&self, other: &Share) -> bool {
-        self.capacity.storing.0 == other.capacity.storing.0
-    }
-
-    pub fn level(&self, load: &Measures, measure: usize) -> Option<f64> {
-        (self.fair[measure] > 0.0).then(|| load[measure] / self.fair[measure])
+        self.holding == other.holding
     }
 }
 
-impl HotBalance {
-    /// The highest level of a store that counts as even. The lowest is its inverse.
-    pub(crate) fn even_level(&self) -> f64 {
-        self.source_tolerance_per_mille.max(1_000) as f64 / 1_000.0
+impl Level<'_> {
+    /// The seconds of the nth span, with the lowest and the highest level that has lasted for it.
+    pub fn lasting(&self, nth: usize) -> Option<(f64, f64, f64)> {
+        let (mean, (low, high)) = (self.record.means[..self.record.spans].get(nth)?, self.record.last);
+        let by = self.now - self.record.level;
+        Some(((SPANS[nth].0 as u64 * PERIOD_S) as f64, low.min(*mean) + by, high.max(*mean) + by))
     }
 
-    /// The lowest level of a store that gives load to an idle one. A user who raises the tolerance wants such
-    /// stores left alone.
-    pub(crate) fn giving_level(&self) -> f64 {
-        if self.source_tolerance_per_mille > Self::USUAL_TOLERANCE {
-            self.source_tolerance_per_mille as f64 / Self::USUAL_TOLERANCE as f64
-        } else {
-            0.0
+    /// This work as a part of the store's share.
+    pub fn part(&self, work: f64) -> f64 {
+        work / self.record.fair
+    }
+
+    /// The same store with this much more work.
+    pub fn with(self, work: f64) -> Self {
+        Level { now: self.now + self.part(work), ..self }
+    }
+}
+
+impl Record {
+    /// Takes in the levels of at least two periods, the newest first. Returns their mean.
+    fn measure(&mut self, levels: &[f64], even: f64) -> f64 {
+        let mean = levels.iter().sum::<f64>() / levels.len() as f64;
+        let (lowest, highest) = range(&levels[..RECENT_PERIODS.min(levels.len())]);
+        (self.level, self.last) = (mean.max(lowest).min(highest), range(&levels[..2]));
+
+        let (mut sum, mut summed) = (0.0, 0);
+        for (periods, steps) in SPANS.into_iter().take_while(|(periods, _)| *periods <= levels.len()) {
+            sum += levels[std::mem::replace(&mut summed, periods)..periods].iter().sum::<f64>();
+            let mean = sum / periods as f64;
+            self.means[self.spans] = mean;
+            self.spans += 1;
+
+            let (level, beyond) = if mean > 1.0 {
+                (mean.min(self.last.0), mean - even)
+            } else {
+                (mean.max(self.last.1), 1.0 / even - mean)
+            };
+            let imbalance = (level - 1.0) * (periods as u64 * PERIOD_S) as f64;
+            if (level > even || level < 1.0 / even)
+                && imbalance.abs() >= self.imbalance.map_or(IMBALANCE_MIN, f64::abs)
+                && beyond > steps * self.noise
+            {
+                self.imbalance = Some(imbalance);
+            }
         }
-    }
-
-    /// A store that takes load counts as this many times as busy as it is.
-    pub(crate) fn target_factor(&self) -> f64 {
-        self.target_tolerance_per_mille.max(Self::USUAL_TOLERANCE) as f64 / Self::USUAL_TOLERANCE as f64
-    }
-
-    /// How much a measure counts, from 0 to 1.
-    fn importance(&self, measure: usize) -> f64 {
-        let (kind, unit) = meaning(measure);
-        let priorities = match kind {
-            _ if self.left_out == Some(kind) => return 0.0,
-            LoadKind::Read => &self.read_priorities,
-            LoadKind::Write if is_replicated(measure) => &self.write_peer_priorities,
-            LoadKind::Write => &self.write_leader_priorities,
-        };
-        let rank = if priorities.is_empty() { Some(0) } else { priorities.iter().position(|it| *it == unit) };
-        rank.map_or(0.0, |rank| 1.0 / (1 + rank) as f64)
+        mean
     }
 }
 
 impl Cluster {
     /// Shares the load out among these stores, which are ordered by ID. Those whose load is not known yet are
     /// left out.
-    pub fn share_load(&mut self, stores: impl Iterator<Item = (StoreId, Capacity)>) {
-        let settings = &self.config.scheduler_settings.hot_balance;
-        let known = |(store, capacity)| {
-            let gauge = self.heat.gauge(store).filter(|it| it.reports >= REPORTS_MIN)?;
-            Some((store, capacity, gauge.noise()))
+    pub fn share_load(&mut self, stores: &[(StoreId, Capacity)], now: Time) {
+        let known = |(store, capacity): &(StoreId, Capacity)| {
+            let gauge = self.heat.gauge(*store).filter(|it| it.history().len() >= SPANS[0].0)?;
+            Some((*store, *capacity, gauge, self.heat.work(self.influence_on(*store).load)))
         };
-        let stores: Vec<(StoreId, Capacity, Measures)> = stores.filter_map(known).collect();
-        let mut totals: [BTreeMap<Peers, Total>; 2] = Default::default();
-        for (store, capacity, _) in &stores {
-            let load = self.virtual_load(*store);
-            let lists = self.index.store(*store);
-            let (leaders, replicas) =
-                lists.map_or((0, 0), |it| (it.role(ListRole::Leader).count, it.count()));
-            if let Some((peers, weight)) = capacity.serving {
-                let only_leaders =
-                    matches!(peers, Peers::Leading(_)) && !self.heat.has_follower_reads(*store);
-                totals[0].entry(peers).or_default().add(
-                    load,
-                    weight,
-                    if only_leaders { leaders } else { replicas },
-                );
-            }
-            totals[1].entry(capacity.storing.0).or_default().add(load, capacity.storing.1, replicas);
-        }
-        let least = Load::of(self.heat.rates_min(), 1);
-        let (least, importance) = (Measures::of(least, least), Measures::from_fn(|m| settings.importance(m)));
-        let share = |(store, capacity, noise): (StoreId, Capacity, Measures)| {
-            let of = |nth: usize, (peers, weight): (Peers, f64)| Some((totals[nth].get(&peers)?, weight));
-            let parts = [capacity.serving.and_then(|it| of(0, it)), of(1, capacity.storing)];
-            let zero = Measures::default();
-            let mut share = Share { capacity, fair: zero, noise: zero, mean_region: zero, scale: zero };
-            for m in (0..MEASURES).filter(|m| importance[*m] > 0.0) {
-                let part = parts[usize::from(is_replicated(m))];
-                if let Some((total, weight)) = part.filter(|(total, _)| total.highest[m] >= least[m].max(1.0))
-                {
-                    let fair = total.load[m] * weight.max(WEIGHT_MIN) / total.weight;
-                    (share.fair.0[m], share.noise.0[m]) = (fair, noise[m] / fair);
-                    share.mean_region.0[m] = total.load[m] / total.regions.max(1.0);
-                    share.scale.0[m] = importance[m] * total.stores / (fair * total.load[m]);
+        let stores: Vec<_> = stores.iter().filter_map(known).collect();
+        let empty = |(store, capacity, gauge, running): &(StoreId, Capacity, &Gauge, Work)| {
+            (
+                *store,
+                Share { holding: capacity.storing.0, levels: [None; 3], moved: gauge.moved() + *running },
+            )
+        };
+        let mut shares: Shares = stores.iter().map(empty).collect();
+
+        for kind in WorkKind::ALL.into_iter().filter(|kind| self.heat.has_load(kind.load_kind())) {
+            let mut groups: BTreeMap<Peers, Vec<Member<'_>>> = BTreeMap::new();
+            for (store, capacity, gauge, running) in &stores {
+                let part = if kind == WorkKind::Writes { Some(capacity.storing) } else { capacity.serving };
+                let Some((peers, weight)) = part else { continue };
+                let (mut history, periods) = ([0.0; PERIODS], gauge.history().len());
+                for (period, work) in history.iter_mut().zip(gauge.history()) {
+                    *period = (work[kind] + running[kind]).max(0.0);
                 }
+                let member = Member {
+                    store: *store,
+                    gauge,
+                    weight: weight.max(WEIGHT_MIN),
+                    is_limited: false,
+                    history,
+                    periods,
+                };
+                groups.entry(peers).or_default().push(member);
             }
-            (store, share)
-        };
-        self.shares = stores.into_iter().map(share).collect();
-    }
-
-    /// The load of the store after all running operators are done.
-    pub fn virtual_load(&self, store: StoreId) -> Measures {
-        let now = self.heat.gauge(store).map(crate::heat::Gauge::load).unwrap_or_default();
-        now + self.influence_on(store).load
-    }
-
-    /// The levels of the store with this much more load, in the measures that count.
-    pub fn levels(&self, store: StoreId, more: Measures) -> impl Iterator<Item = (usize, f64)> + '_ {
-        let (share, load) = (self.shares.get(store), self.virtual_load(store) + more);
-        (0..MEASURES).filter_map(move |m| Some((m, share?.level(&load, m)?)))
-    }
-
-    /// How much a store's strain grows if its load changes `by` this much, on top of what is `planned`. The
-    /// strain is the sum of the squared differences between its levels and 1, so an idle store has as much as
-    /// a busy one.
-    pub fn added_strain(&self, store: StoreId, by: &Measures, planned: Measures) -> f64 {
-        let Some(share) = self.shares.get(store) else { return 0.0 };
-        let off = self.virtual_load(store) + planned - share.fair;
-        (0..MEASURES).map(|m| by[m] * (2.0 * off[m] + by[m]) * share.scale[m]).sum()
-    }
-
-    /// The least load of a Region that is worth moving off a store for its load: half that of the mean
-    /// Region. Counts and sizes are evened out with idler Regions, so that the two never undo each other's
-    /// changes.
-    pub fn notable_load(&self, store: StoreId) -> Measures {
-        self.shares.get(store).map(|share| share.mean_region * 0.5).unwrap_or_default()
-    }
-
-    /// The leaders of one store compared with those of another, each for its weight.
-    pub fn leader_ratio(&self, store: StoreId, other: StoreId) -> f64 {
-        let level = |store| self.leader_weight(store).scale(self.virtual_leaders(store) + 1) as f64;
-        level(store) / level(other).max(1.0)
-    }
-
-    /// Judges a change that is made for another reason than load. `planned` is the load that earlier changes
-    /// of the same plan add to a store. The change harms only if the balance of load could undo it.
-    pub fn merit_for_load(
-        &self,
-        from: StoreId,
-        shift: &Shift,
-        planned: impl Fn(StoreId) -> Measures,
-    ) -> Merit {
-        let (even, notable) =
-            (self.config.scheduler_settings.hot_balance.even_level(), self.notable_load(from));
-        let is_uneven = |(store, by): &(StoreId, Measures)| {
-            let before = self.levels(*store, planned(*store));
-            before.zip(self.levels(*store, planned(*store) + *by)).any(|((m, before), (_, after))| {
-                by[m] != 0.0
-                    && by[m].abs() >= notable[m]
-                    && (before.max(after) > even || before.min(after) < 1.0 / even)
-            })
-        };
-        let is_balanced = self.config.schedulers.contains(&SchedulerName::BalanceHotRegion)
-            && self.config.hot_region_schedule_limit > 0;
-        if !is_balanced || !shift.iter().any(is_uneven) {
-            return Merit::Neutral;
+            for (peers, members) in groups {
+                self.compare(kind, peers, members, &mut shares, now);
+            }
         }
-        let strain: f64 =
-            shift.iter().map(|(store, by)| self.added_strain(*store, by, planned(*store))).sum();
-        if strain > 0.0 { Merit::Harms } else { Merit::Helps }
+        self.shares = shares;
     }
 
-    /// Ranks a store for this much more load, the best with the lowest number. All stores rank alike unless
-    /// it is that of a hot Region.
+    /// Sets one level of stores that can take each other's work.
+    fn compare(
+        &self,
+        kind: WorkKind,
+        peers: Peers,
+        mut members: Vec<Member<'_>>,
+        into: &mut Shares,
+        now: Time,
+    ) {
+        let total: f64 = members.iter().map(|it| f64::midpoint(it.history[0], it.history[1])).sum();
+        if total <= 0.0 {
+            return;
+        }
+        if kind == WorkKind::Reads {
+            limit_weights(&mut members, total);
+        }
+        let mut sums = [(0.0, 0.0); PERIODS];
+        for member in &members {
+            for ((work, weight), own) in sums.iter_mut().zip(&member.history[..member.periods]) {
+                (*work, *weight) = (*work + own, *weight + member.weight);
+            }
+        }
+        let per_work = sums.map(|(work, weight)| if work > 0.0 { weight / work } else { 0.0 });
+        let tide = range(&per_work[..4]);
+        let tide = if tide.0 > 0.0 { 1.0 - tide.0 / tide.1 } else { 0.0 };
+        let regions: u64 = members.iter().map(|member| self.working_regions(member.store, kind, peers)).sum();
+
+        let even = self.config.scheduler_settings.hot_balance.even_level();
+        for Member { store, weight, is_limited, mut history, periods, .. } in members {
+            for (work, per_work) in history.iter_mut().zip(per_work) {
+                *work = if per_work > 0.0 { *work * per_work / weight } else { 1.0 };
+            }
+            let known = self.shares.get(store).and_then(|share| share.levels[kind as usize].as_ref());
+            let (known, step) =
+                (known.filter(|_| periods == PERIODS), Gauge::usual_step(&history[..periods]));
+            let mean_noise =
+                known.map_or(step, |known| known.mean_noise + (step - known.mean_noise) * NOISE_PART);
+            let mut level = Record {
+                noise: step.max(mean_noise).max(tide * TIDE_NOISE),
+                mean_noise,
+                peers,
+                fair: total * weight / sums[0].1,
+                is_limited,
+                mean_region: total / regions.max(1) as f64,
+                level: 1.0,
+                means: Default::default(),
+                last: (1.0, 1.0),
+                imbalance: None,
+                spans: 0,
+                uneven_since: now,
+            };
+            let mean = level.measure(&history[..periods], even);
+            if let Some(known) = known.filter(|_| mean.max(1.0 / mean) > even) {
+                level.uneven_since = known.uneven_since;
+            }
+            if let Some(share) = into.get_mut(store) {
+                share.levels[kind as usize] = Some(level);
+            }
+        }
+    }
+
+    /// The number of a store's replicas that can have this work.
+    fn working_regions(&self, store: StoreId, kind: WorkKind, peers: Peers) -> u64 {
+        let only_leaders = matches!(peers, Peers::Leading(_))
+            && !(kind == WorkKind::Reads && self.heat.has_follower_reads(store));
+        let lists = self.index.store(store);
+        lists.map_or(0, |it| if only_leaders { it.role(ListRole::Leader).count } else { it.count() })
+    }
+
+    /// The levels of a store once its running operators are done, by [`WorkKind`].
+    pub fn standing(&self, store: StoreId) -> [Option<Level<'_>>; 3] {
+        let Some((share, gauge)) = self.shares.get(store).zip(self.heat.gauge(store)) else {
+            return [None; 3];
+        };
+        let more = gauge.moved() + self.heat.work(self.influence_on(store).load) - share.moved;
+        std::array::from_fn(|at| {
+            let record = share.levels[at].as_ref()?;
+            Some(Level { record, now: record.level }.with(more.0[at]))
+        })
+    }
+
+    /// True if the store's share of the reads is lowered to fit its capacity.
+    pub fn is_saturated(&self, store: StoreId) -> bool {
+        self.balances_load()
+            && self.standing(store)[WorkKind::Reads as usize].is_some_and(|level| level.record.is_limited)
+    }
+
+    /// The present levels of the store with this much more load, in the kinds of work that count.
+    pub fn levels(&self, store: StoreId, more: Measures) -> impl Iterator<Item = (WorkKind, f64)> + '_ {
+        let more = self.heat.work(more);
+        let levels = WorkKind::ALL.into_iter().zip(self.standing(store));
+        levels.filter_map(move |(kind, level)| Some((kind, level?.with(more[kind]).now)))
+    }
+
+    /// Ranks a store for this much more load, the best with the lowest number. Unless it is that of a hot
+    /// Region, all stores rank alike that are not clearly busy.
     pub fn load_rank(&self, store: StoreId, more: Measures) -> u64 {
-        let Some(share) = self.shares.get(store).filter(|_| more != Measures::default()) else { return 0 };
-        let is_hot =
-            |m: usize| more[m] >= (share.fair[m] * STORE_PART_MIN).max(share.mean_region[m] * HOT_RATIO);
-        let levels = self.levels(store, more).filter(|(m, _)| is_hot(*m));
-        (levels.map(|(_, level)| level).fold(0.0, f64::max) / LEVEL_STEP) as u64
+        if more == Measures::default() {
+            return 0;
+        }
+        let if_hot = |(level, more): (Option<Level<'_>>, f64)| {
+            let level = level.filter(|_| more > 0.0)?;
+            let is_hot =
+                more >= (level.record.fair * STORE_PART_MIN).max(level.record.mean_region * HOT_RATIO);
+            (is_hot || level.now > BUSY_LEVEL && level.pressure() > 0.0).then(|| level.with(more).now)
+        };
+        let levels = self.standing(store).into_iter().zip(self.heat.work(more).0).filter_map(if_hot);
+        (levels.fold(0.0, f64::max) / LEVEL_STEP) as u64
     }
 
     /// The load of a new replica of the Region that does not lead. It takes the reads of the replica that it
@@ -273,20 +327,21 @@ impl Cluster {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::LoadMeasure;
+/// The lowest and the highest number.
+fn range(numbers: &[f64]) -> (f64, f64) {
+    numbers.iter().fold((f64::MAX, f64::MIN), |(low, high), it| (it.min(low), it.max(high)))
+}
 
-    #[test]
-    fn measures_count_in_the_order_of_their_priorities() {
-        let all = |hot: &HotBalance| Measures::from_fn(|m| hot.importance(m)).0;
-        assert_eq!(all(&HotBalance::default()), [1.0; MEASURES]);
-        let settings = HotBalance {
-            read_priorities: vec![LoadMeasure::Queries, LoadMeasure::Bytes],
-            write_peer_priorities: vec![LoadMeasure::Keys],
-            ..HotBalance::default()
-        };
-        assert_eq!(all(&settings), [0.5, 0.0, 1.0, 0.0, 0.0, 1.0, 1.0, 1.0]);
+/// Lowers the weights of stores whose capacity is known, until their shares of `total` fit.
+fn limit_weights(members: &mut [Member<'_>], total: f64) {
+    // Each round passes work on to the other stores, and few come close to their capacity through that.
+    for _ in 0..4 {
+        let weights: f64 = members.iter().map(|member| member.weight).sum();
+        for member in members.iter_mut() {
+            let most = member.gauge.capacity().map(|capacity| capacity * CAPACITY_PART * weights / total);
+            if let Some(most) = most.filter(|most| *most < member.weight) {
+                (member.weight, member.is_limited) = (most, true);
+            }
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::cluster::Cluster;
-use crate::heat::{Measures, Places};
+use crate::heat::{Measures, Places, WorkKind};
 use crate::model::{RegionId, StoreId, Time};
 use crate::operator::{Cause, OperatorView, Step};
 
@@ -73,6 +73,8 @@ impl BalanceCost {
 /// The highest load of any store, in percent of its share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoadEffect {
+    /// The kind of work to which the changes have made the largest difference.
+    pub kind: WorkKind,
     pub percent: u64,
     /// The same if the Regions that moved for load had their present load in their former places.
     pub percent_without: u64,
@@ -163,16 +165,22 @@ impl Account {
         for (store, by) in first.into_iter().filter_map(shift_back).flatten() {
             *back.entry(store).or_default() += by;
         }
-        let highest = |more: &BTreeMap<StoreId, Measures>| {
-            let stores = cluster.stores.iter().map(|store| store.meta.id);
-            let levels = stores.flat_map(|id| cluster.levels(id, more.get(&id).copied().unwrap_or_default()));
-            levels.map(|(_, level)| (level * 100.0).round() as u64).max()
+
+        let mut highest = [None::<(f64, f64)>; WorkKind::ALL.len()];
+        for (store, _) in cluster.shares.iter() {
+            let without = cluster.levels(store, back.get(&store).copied().unwrap_or_default());
+            for ((kind, level), (_, without)) in cluster.levels(store, Measures::default()).zip(without) {
+                let known = highest[kind as usize].get_or_insert_default();
+                *known = (known.0.max(level), known.1.max(without));
+            }
+        }
+        let effect = |(kind, highest): (WorkKind, Option<(f64, f64)>)| {
+            let [percent, percent_without] = <[f64; 2]>::from(highest?).map(|it| (it * 100.0).round() as u64);
+            let only_newest = self.dropped.is_some_and(&counts).then_some(CHANGES_MAX);
+            Some(LoadEffect { kind, percent, percent_without, only_newest })
         };
-        Some(LoadEffect {
-            percent: highest(&BTreeMap::new())?,
-            percent_without: highest(&back)?,
-            only_newest: self.dropped.is_some_and(counts).then_some(CHANGES_MAX),
-        })
+        let effects = WorkKind::ALL.into_iter().zip(highest).filter_map(effect);
+        effects.rev().max_by_key(|effect| effect.percent.abs_diff(effect.percent_without))
     }
 }
 

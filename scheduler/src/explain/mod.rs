@@ -11,8 +11,8 @@ mod why_not;
 
 pub(crate) use account::Account;
 pub use account::{BalanceCause, BalanceCost, BalancePeriod, LoadEffect};
-pub(crate) use load::store_levels;
 pub use load::{LoadLevel, LoadVerdict};
+pub(crate) use load::{calm_verdict, store_levels};
 pub(crate) use notes::{Notes, Subject};
 pub(crate) use region::explain_region;
 pub(crate) use store::{explain_store, store_limits, store_summary};

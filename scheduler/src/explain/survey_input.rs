@@ -84,5 +84,6 @@ pub(crate) fn survey_store(cluster: &Cluster, now: Time, store: &Store) -> Surve
             }),
         damaged: cluster.damage.count(store.meta.id),
         slow: cluster.slow.check(store.meta.id).err().filter(|_| !is_gone),
+        is_saturated: cluster.is_saturated(store.meta.id),
     }
 }

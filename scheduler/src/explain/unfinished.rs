@@ -238,6 +238,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::Resting { .. }
         | Refusal::TooLargeToMove { .. }
         | Refusal::AboveTarget(_)
+        | Refusal::BelowTarget(_)
         | Refusal::LacksLabel { .. }
         | Refusal::ScatterQueued(_)
         // A label stops no repair.

@@ -42,6 +42,7 @@ pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Re
     cluster.labels = Arc::clone(&input.labels);
     cluster.slow = input.slow.clone();
     cluster.heat = input.heat.clone();
+    cluster.heat.is_forecast = true;
     cluster.heat.set_flags(&cluster.index);
     for store in cluster.stores.iter().filter(|store| input.stores.get(store.meta.id).is_none()) {
         cluster.heat.store_is_empty(store.meta.id, input.now);

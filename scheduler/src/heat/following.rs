@@ -1,9 +1,10 @@
 //! Keeps the loads of the stores current while Regions move, whether an operator or an election moves them.
 
-use super::footprint::{Footprint, Places};
+use super::footprint::{Evidence, Footprint, Places};
+use super::hottest::NEW_LOAD_FACTOR;
 use super::{Heat, Hottest, INTERVALS_S, StoreHeat};
 use crate::index::{Index, ListRole, Slot, flag};
-use crate::model::{Load, RegionId, StoreId, Time, Traffic};
+use crate::model::{Load, LoadKind, RegionId, StoreId, StoreTraffic, Time, Traffic};
 
 /// After a Region has moved, reports show only a part of its load, so the planner goes by what it knew
 /// before. In ms: a little more than the time between two Region heartbeats.
@@ -11,13 +12,28 @@ const CARRIED_MS: u64 = 70_000;
 /// Beyond this number, only the loads of hot Regions are carried. The others seem idle until their next
 /// heartbeat.
 const CARRIED_MAX: usize = 16_384;
+/// The arrivals that a store's next report is checked for.
+const ARRIVALS_MAX: usize = 256;
+/// Even a store that cannot keep up serves this part of a Region's reads.
+const SERVED_PART_MIN: f64 = 0.15;
+/// A Region that has been silent for this many seconds, and for longer than its last interval, hibernates.
+const SILENT_S: u64 = 90;
 
 /// The load of a Region whose own reports cannot be trusted yet.
 #[derive(Clone, Debug)]
 pub(super) struct Carried {
     footprint: Footprint,
+    /// When it has last moved. That does not renew the evidence in the footprint.
     since: Time,
     pub was_hot: bool,
+}
+
+/// The reads that a hot Region should have brought to a store.
+#[derive(Clone, Debug)]
+pub(super) struct Arrival {
+    region: RegionId,
+    read: Load,
+    at: Time,
 }
 
 impl Carried {
@@ -41,29 +57,55 @@ impl Heat {
         if let Some(carried) = self.carried.get(&counters.id()) {
             return Some(carried.footprint.clone());
         }
+        let silent_s = self.now.ms_since(counters.last_heartbeat()) / 1_000;
+        let is_fresh = silent_s <= SILENT_S.max(counters.interval_s().saturating_mul(3) / 2);
         let is_listed = counters.has(flag::HOT);
-        let (read, written) = reported(slot, index).or(is_listed.then(Default::default))?;
+        let (read, written) =
+            reported(slot, index).filter(|_| is_fresh).or(is_listed.then(Default::default))?;
         let listed = |store: Option<&StoreHeat>, table: fn(&StoreHeat) -> &Hottest| {
-            Some(table(store.filter(|_| is_listed)?).get(counters.id())?.load.mean)
+            table(store.filter(|_| is_listed)?).get(counters.id()).copied()
         };
         let holders = index.replicas(slot).into_iter().map(|(store, role)| (index.store_id(store), role));
         let holders: Places = holders.collect();
-        let in_any = |table| holders.iter().find_map(|(store, _)| listed(self.stores.get(*store), table));
-        let has_listed_reads = in_any(|heat| &heat.reads).is_some();
+        let oldest = |table| {
+            let entries = holders.iter().filter_map(|(store, _)| listed(self.stores.get(*store), table));
+            entries.min_by_key(|hot| hot.since)
+        };
+        let (reads, writes) = (oldest(|heat| &heat.reads), oldest(|heat| &heat.writes).filter(|_| is_fresh));
+
         let replica = |(store, role): (StoreId, ListRole)| {
             let heat = self.stores.get(store);
+            // A follower that shares reads well above the threshold of its store would be listed, too.
+            let is_unlisted = |heat: &StoreHeat| {
+                reads.is_none_or(|hot| hot.mean.bytes < heat.unlisted_bytes * NEW_LOAD_FACTOR)
+            };
             let is_read = role == ListRole::Leader
                 || role == ListRole::Follower
-                    && !has_listed_reads
-                    && heat.is_some_and(|heat| heat.follower_reads);
-            let mut read = listed(heat, |heat| &heat.reads).or(is_read.then_some(read)).unwrap_or_default();
+                    && heat.is_some_and(|heat| heat.follower_reads && is_unlisted(heat));
+            let mut read = listed(heat, |heat| &heat.reads)
+                .map(|hot| hot.mean)
+                .or(is_read.then_some(read))
+                .unwrap_or_default();
+
+            // A measure that is missing is unknown, not 0.
+            if let Some(total) = heat.and_then(|heat| heat.load).filter(|_| read.queries == 0.0) {
+                let total = total.load(LoadKind::Read);
+                read.queries = read.bytes * total.queries / total.bytes.max(read.bytes).max(1.0);
+            }
             if read.cpu_percent == 0.0 {
                 read.cpu_percent = read.bytes * heat.map_or(0.0, |heat| heat.cpu_per_byte);
             }
             (store, role, read)
         };
-        let written = in_any(|heat| &heat.writes).unwrap_or(written);
-        Some(Footprint { written, replicas: holders.iter().copied().map(replica).collect() })
+        let reported_from =
+            counters.last_heartbeat().0.saturating_sub(counters.interval_s().saturating_mul(1_000));
+        let evidence = Evidence {
+            read_since: reads.map_or(Time(0), |hot| hot.since),
+            written_ms: writes.map(|hot| hot.updated.ms_since(hot.since)),
+            written_from: writes.map_or(Time(reported_from), |hot| hot.previous),
+        };
+        let written = writes.map_or(written, |hot| hot.mean);
+        Some(Footprint { written, replicas: holders.iter().copied().map(replica).collect(), evidence })
     }
 
     /// A Region may have other replicas or another leader now. `before` is its footprint from before the
@@ -80,14 +122,52 @@ impl Heat {
             return;
         }
         let after = before.placed(places);
+        let (region, was_hot) = (index.counters(slot).id(), self.is_hot(slot, index));
         for (store, by) in before.shift(&after) {
-            self.stores.get_or_insert_with(store, StoreHeat::default).gauge.change(by, now);
+            let heat = self.stores.get_or_insert_with(store, StoreHeat::default);
+            heat.gauge.change(self.prices.work(by), now);
+            heat.arrivals.retain(|arrival| arrival.region != region);
+            let read = by.load(LoadKind::Read);
+            if was_hot && read.bytes > 0.0 && heat.arrivals.len() < ARRIVALS_MAX {
+                heat.arrivals.push(Arrival { region, read, at: now });
+            }
         }
-        let region = index.counters(slot).id();
-        let was_hot = self.is_hot(slot, index);
         if was_hot || self.carried.len() < CARRIED_MAX || self.carried.contains_key(&region) {
             self.carried.insert(region, Carried { footprint: after, since: now, was_hot });
         }
+    }
+
+    /// The reads of Regions whose load has ended while they came to the store.
+    pub(super) fn ended_arrivals(&mut self, traffic: &StoreTraffic, began: Time) -> Load {
+        let (store, mut ended) = (traffic.store, Load::default());
+        let Some(heat) = self.stores.get_mut(store) else { return ended };
+        for Arrival { region, read, .. } in heat.arrivals.extract_if(.., |arrival| arrival.at <= began) {
+            let listed = traffic.regions.iter().find(|(listed, _)| *listed == region);
+            let shown = listed.map(|(_, reads)| Load::of(*reads, traffic.interval_s)).unwrap_or_default();
+            if shown.bytes < read.bytes * SERVED_PART_MIN {
+                ended = ended.with(read, |sum, read| sum + read);
+                self.carried.entry(region).and_modify(|it| _ = it.reads_reported(store, shown, began));
+            }
+        }
+        ended
+    }
+
+    /// True if the Region has just moved, and is no longer read on this store.
+    pub(super) fn has_left(&self, region: RegionId, store: StoreId) -> bool {
+        self.carried.get(&region).is_some_and(|it| it.footprint.on(store).load(LoadKind::Read).bytes == 0.0)
+    }
+
+    /// Since when a Region that a store begins to list has had these reads. None if they are new.
+    pub(super) fn known_since(
+        &self,
+        region: RegionId,
+        store: StoreId,
+        read: Load,
+        index: &Index,
+    ) -> Option<Time> {
+        let known = self.footprint(index.find(region)?, index)?;
+        let is_same = known.on(store).load(LoadKind::Read).bytes * NEW_LOAD_FACTOR >= read.bytes;
+        is_same.then_some(known.evidence.read_since)
     }
 
     /// The store no longer lists these Regions as read, although their last heartbeats may still show many

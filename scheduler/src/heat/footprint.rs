@@ -3,9 +3,10 @@
 
 use smallvec::SmallVec;
 
-use super::measures::Measures;
+use super::HISTORY_S;
+use super::measures::{Measures, WorkKind};
 use crate::index::ListRole;
-use crate::model::{Load, Peer, PeerId, StoreId};
+use crate::model::{Load, Peer, PeerId, StoreId, Time};
 
 /// The stores of a Region's replicas with their roles. The newest replica comes last.
 pub(crate) type Places = SmallVec<[(StoreId, ListRole); 4]>;
@@ -18,6 +19,31 @@ pub(crate) struct Footprint {
     pub(super) written: Load,
     /// The replicas, with what is read from each.
     pub(super) replicas: SmallVec<[(StoreId, ListRole, Load); 4]>,
+    pub evidence: Evidence,
+}
+
+/// For how long reports have shown the load of a Region. Load that does not stand out counts as old.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Evidence {
+    pub read_since: Time,
+    /// The time between the first and the last report of the writes, in ms. None if they do not stand out.
+    pub(super) written_ms: Option<u64>,
+    /// When the last report of the writes began.
+    pub(super) written_from: Time,
+}
+
+impl Evidence {
+    /// For how many seconds the load is likely to be part of an imbalance that has lasted for `imbalance_s`.
+    /// A Region reports its writes so late that they may have ended before the imbalance began.
+    pub fn lasts_s(&self, kind: WorkKind, imbalance_s: f64, now: Time) -> f64 {
+        let seconds = |ms: u64| ms as f64 / 1_000.0;
+        match kind {
+            WorkKind::Reads if self.read_since == Time(0) => imbalance_s,
+            WorkKind::Reads => imbalance_s.min(seconds(now.ms_since(self.read_since))),
+            _ if seconds(now.ms_since(self.written_from)) > imbalance_s.min(HISTORY_S) => 0.0,
+            _ => self.written_ms.map_or(imbalance_s, |ms| imbalance_s.min(seconds(ms))),
+        }
+    }
 }
 
 pub(crate) fn places(peers: &[Peer], leader: PeerId) -> Places {
@@ -66,12 +92,6 @@ impl Footprint {
         self.shift(&self.placed(&self.places().map(role).collect()))
     }
 
-    /// The shift if a replica moves and keeps its role.
-    pub fn relocation(&self, from: StoreId, to: StoreId) -> Shift {
-        let load = self.on(from);
-        [(from, load * -1.0), (to, load)].into()
-    }
-
     /// The same Region with other replicas or another leader.
     pub fn placed(&self, places: &Places) -> Footprint {
         let read =
@@ -86,7 +106,7 @@ impl Footprint {
             Some(_) | None => read(store),
         };
         let replicas = places.iter().map(|(store, role)| (*store, *role, read(*store)));
-        let mut placed = Footprint { written: self.written, replicas: replicas.collect() };
+        let mut placed = Footprint { replicas: replicas.collect(), ..*self };
         if let Some((.., newest)) = placed.replicas.last_mut() {
             let gone = self.places().filter(|(store, _)| !places.iter().any(|(stays, _)| stays == store));
             *newest = gone.fold(*newest, |sum, (store, _)| sum.with(read(store), |sum, read| sum + read));
@@ -113,12 +133,12 @@ mod tests {
             (StoreId(store), if store == 1 { Leader } else { Follower }, Load { bytes, ..Load::default() })
         };
         let written = Load { bytes: 10.0, queries: 1.0, ..Load::default() };
-        Footprint { written, replicas: (1..).zip(reads).map(replica).collect() }
+        Footprint { written, replicas: (1..).zip(reads).map(replica).collect(), ..Footprint::default() }
     }
 
     /// The store, and the change of its read bytes, written bytes and writing queries.
     fn numbers(shift: &Shift) -> Vec<(u64, [f64; 3])> {
-        shift.iter().map(|(store, by)| (store.0, [by[0], by[4], by[6]])).collect()
+        shift.iter().map(|(store, by)| (store.0, [by.0[0], by.0[4], by.0[6]])).collect()
     }
 
     #[test]
@@ -134,6 +154,5 @@ mod tests {
         let after = [(1, Leader), (3, Follower), (4, Follower)].map(|(store, role)| (StoreId(store), role));
         let shift = before.shift(&before.placed(&after.into_iter().collect()));
         assert_eq!(numbers(&shift), [(2, [-30.0, -10.0, 0.0]), (4, [30.0, 10.0, 0.0])]);
-        assert_eq!(shift, before.relocation(StoreId(2), StoreId(4)));
     }
 }

@@ -1,178 +1,238 @@
-//! Estimates the present load of a store. Its reports are late and noisy, so the estimate is their mean over
-//! up to three minutes. When a Region arrives or leaves, the estimate changes by that Region's load
-//! immediately. Decisions therefore need not wait until reports show the effect of earlier ones.
+//! The work of a store in the last five minutes, as it would have been with the Regions that the store has
+//! now.
+//!
+//! When a Region arrives or leaves, all of that history changes by its load, so no decision waits for the
+//! effect of another. If the reports then disagree, the history is uneven, and the planner has to gather its
+//! evidence again.
 
-use super::measures::{MEASURES, Measures, meaning};
-use crate::model::{LoadKind, Time};
+use std::collections::VecDeque;
 
-/// The mean covers at most this many reports.
-const REPORTS_MAX: f64 = 18.0;
-/// A report is an outlier from this many standard deviations on, plus this part of the mean. Two outliers in
-/// a row on the same side show that the load has changed.
-const OUTLIER_DEVIATIONS: f64 = 3.0;
-const OUTLIER_PART: f64 = 0.05;
-/// The same for the first reports, which say too little about the noise.
-const EARLY_OUTLIER_PART: f64 = 0.3;
-/// The load of a Region is only roughly known, so a change may be wrong by this part.
-const CHANGE_DOUBT: f64 = 0.3;
-/// The noise of an estimate is this many times its standard error.
-const NOISE_ERRORS: f64 = 1.5;
-/// The load of a Region wanders slowly, so only one in this many reports tells something new.
-const RELATED_REPORTS: f64 = 4.0;
+use smallvec::SmallVec;
+
+use super::measures::Work;
+use super::measures::WorkKind::Reads;
+use crate::model::Time;
+
+/// The history has this many periods of this many seconds, which is the time between two heartbeats of TiKV.
+pub(crate) const PERIODS: usize = 30;
+pub(crate) const PERIOD_S: u64 = 10;
+pub(crate) const HISTORY_S: f64 = (PERIODS as u64 * PERIOD_S) as f64;
+/// The reads that a store got are compared with its reports for this many periods.
+const FILLING_PERIODS: usize = 18;
+/// They must be missing for this many, because noise seldom hides them for so long.
+const MISSING_PERIODS: usize = 5;
+/// At least this many periods tell how noisy the reports are.
+const NOISE_PERIODS_MIN: usize = 8;
+/// A store is at its capacity if its reports have risen by less than this part of the reads that it got.
+const RISE_PART_MIN: f64 = 0.4;
+/// What is missing must exceed this many times the usual step between two periods, and this part of its
+/// reads.
+const MISSING_STEPS_MIN: f64 = 4.5;
+const MISSING_PART_MIN: f64 = 0.08;
+/// Its reads may fall by this part meanwhile, because cold caches and snapshots take capacity away.
+const FALL_PART_MAX: f64 = 0.15;
+/// Periods with this part of the present reads tell how noisy those are.
+const SIMILAR_PART: f64 = 0.6;
+/// A store at its capacity reports within this part of it. A store that reports more has outgrown it.
+const CAPACITY_BAND: f64 = 0.1;
+/// A capacity is remembered for this time in ms after the store has last been at it.
+const CAPACITY_MS: u64 = 30 * 60_000;
+/// Below this work, a store is far from any capacity.
+pub(crate) const IDLE_WORK: f64 = 0.005;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gauge {
-    estimates: [Estimate; MEASURES],
-    /// Number of all reports.
-    pub reports: u64,
+    /// The newest comes first.
+    periods: VecDeque<Period>,
+    /// The sum of the work that Regions have brought and taken away.
+    moved: Work,
+    /// The next period, and the seconds that reports have covered of it. Its work is multiplied by them, and
+    /// so is the difference between its `moved` and the present one.
+    open: Period,
+    open_s: u64,
     reported: Time,
-    /// The changes since the last report, each multiplied by the seconds between that report and the change.
-    /// The next report lacks this much of the present load.
-    unreported: Measures,
+    /// The reads beyond which the store's reports did not rise, and until when that counts.
+    capacity: Option<(f64, Time)>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Estimate {
-    mean: f64,
-    variance: f64,
-    /// Number of reports that the mean stands for.
-    weight: f64,
-    /// How far the last report was off if it was an outlier, and 0 otherwise.
-    outlier: f64,
-    /// How wrong the mean may be because of changes that no report has confirmed yet.
-    doubt: f64,
+struct Period {
+    work: Work,
+    /// The mean of [`Gauge::moved`] during the period.
+    moved: Work,
+    /// The reads of Regions whose load has ended in it.
+    ended: f64,
 }
 
 impl Gauge {
-    pub fn load(&self) -> Measures {
-        Measures::from_fn(|m| self.estimates[m].mean)
+    /// The work in each period, the newest first.
+    pub fn history(&self) -> impl ExactSizeIterator<Item = Work> + '_ {
+        self.periods.iter().map(|period| period.work + (self.moved - period.moved))
     }
 
-    /// How far the estimate may be from the true mean, because of noise or a change that only one report has
-    /// shown so far.
-    pub fn noise(&self) -> Measures {
-        let noise = |it: Estimate| {
-            NOISE_ERRORS * (it.variance / (1.0 + it.weight / RELATED_REPORTS)).sqrt() + it.outlier.abs()
+    pub fn moved(&self) -> Work {
+        self.moved
+    }
+
+    pub fn capacity(&self) -> Option<f64> {
+        self.capacity.map(|(reads, _)| reads)
+    }
+
+    /// The reads that the store has got lately, and how much its reports have risen in that time.
+    pub fn filling(&self) -> (f64, f64) {
+        let periods = self.periods.iter().take(FILLING_PERIODS);
+        let least = |of: fn(&Period) -> Work| periods.clone().map(|it| of(it)[Reads]).reduce(f64::min);
+        let got = least(|it| it.moved).map_or(0.0, |least| self.moved[Reads] - least);
+        let rise = self
+            .periods
+            .front()
+            .zip(least(|it| it.work))
+            .map_or(0.0, |(last, least)| last.work[Reads] - least);
+        (got.max(0.0), rise)
+    }
+
+    /// The difference between two periods in a row that a third of them exceed. A single change of the load
+    /// leaves it as it is, unlike a job that keeps moving on.
+    pub fn usual_step(levels: &[f64]) -> f64 {
+        let mut steps: SmallVec<[f64; 32]> =
+            levels.windows(2).map(|pair| (pair[0] - pair[1]).abs()).collect();
+        let nth = steps.len().checked_sub(1).map(|last| last * 2 / 3);
+        nth.map_or(0.0, |nth| *steps.select_nth_unstable_by(nth, f64::total_cmp).1)
+    }
+
+    /// A store without replicas has had no work, which needs no reports.
+    pub fn set_empty(&mut self, now: Time) {
+        self.periods.resize(PERIODS, Period { moved: self.moved, ..Period::default() });
+        self.reported = now;
+    }
+
+    /// Adds the mean work of the last `seconds`, in which Regions with the `ended` reads have become idle.
+    pub fn report(&mut self, work: Work, ended: f64, seconds: u64, now: Time) {
+        let silent_s = now.ms_since(std::mem::replace(&mut self.reported, now)) / 1_000;
+        if silent_s > seconds.saturating_add(PERIOD_S) || self.periods.is_empty() && self.open_s == 0 {
+            (self.open, self.open_s) = (Period::default(), 0);
+            self.periods.clear();
+        }
+        self.open.work += work * seconds as f64;
+        self.open.ended += ended;
+        self.open_s = self.open_s.saturating_add(seconds);
+
+        // Stores count whole seconds, so the usual report may be a second short. A longer one is no
+        // more evidence than that.
+        if self.open_s.saturating_add(1) >= PERIOD_S {
+            let (open, mean) =
+                (std::mem::take(&mut self.open), 1.0 / std::mem::take(&mut self.open_s) as f64);
+            let period = Period { work: open.work * mean, moved: self.moved + open.moved * mean, ..open };
+            self.periods.truncate(PERIODS - 1);
+            self.periods.push_front(period);
+            self.check_capacity(period.work[Reads], now);
+        }
+    }
+
+    /// A Region has brought this work to the store, or taken it away.
+    pub fn change(&mut self, by: Work, now: Time) {
+        self.moved += by;
+        self.open.moved -= by * (self.open_s as f64 + now.ms_since(self.reported) as f64 / 1_000.0);
+    }
+
+    /// The next report shows the present writes, not their mean since the last one.
+    pub fn forget_written_changes(&mut self) {
+        self.open.moved = Work::from_fn(|at| if at == Reads as usize { self.open.moved.0[at] } else { 0.0 });
+    }
+
+    fn check_capacity(&mut self, reads: f64, now: Time) {
+        let until = now.after_ms(CAPACITY_MS);
+        self.capacity = match self.capacity.filter(|(_, until)| now < *until) {
+            Some((capacity, _)) if reads > capacity * (1.0 + CAPACITY_BAND) => None,
+            Some((capacity, _)) if reads > capacity * (1.0 - CAPACITY_BAND / 2.0) => Some((capacity, until)),
+            known => known.or_else(|| Some((self.plateau()?, until))),
         };
-        Measures::from_fn(|m| noise(self.estimates[m]))
     }
 
-    /// The number of reports that the estimate of a measure stands for. It is low after the load has changed.
-    pub fn weight(&self, measure: usize) -> f64 {
-        self.estimates[measure].weight.max(1.0)
-    }
-
-    /// Adds the mean load of the last `seconds`.
-    pub fn report(&mut self, load: Measures, seconds: u64, now: Time) {
-        let unreported = std::mem::take(&mut self.unreported);
-        let is_next = seconds > 0 && now.ms_since(self.reported) < seconds.saturating_mul(2_000);
-        let load = if is_next { load + unreported * (1.0 / seconds as f64) } else { load };
-        (self.reports, self.reported) = (self.reports.saturating_add(1), now);
-        for (estimate, load) in self.estimates.iter_mut().zip(load.0) {
-            estimate.add(load.max(0.0), self.reports as f64);
-        }
-    }
-
-    /// The next report shows the present load of this kind, not the mean of its interval.
-    pub fn forget_changes(&mut self, kind: LoadKind) {
-        self.unreported = Measures::from_fn(|m| if meaning(m).0 == kind { 0.0 } else { self.unreported[m] });
-    }
-
-    /// A Region has brought this load to the store, or taken it away.
-    pub fn change(&mut self, by: Measures, now: Time) {
-        self.unreported += by * (now.ms_since(self.reported) as f64 / 1_000.0);
-        for (estimate, by) in self.estimates.iter_mut().zip(by.0).filter(|(_, by)| *by != 0.0) {
-            estimate.doubt += CHANGE_DOUBT * by.abs();
-            estimate.mean = (estimate.mean + by).max(0.0);
-        }
-    }
-}
-
-impl Estimate {
-    fn add(&mut self, load: f64, reports: f64) {
-        let (off, doubt) = (load - self.mean, std::mem::take(&mut self.doubt));
-        let part = if reports > 3.0 { OUTLIER_PART } else { EARLY_OUTLIER_PART };
-        let usual = OUTLIER_DEVIATIONS * self.variance.sqrt().hypot(doubt) + part * self.mean;
-        let is_outlier = reports > 1.0 && off.abs() > usual;
-        let last = std::mem::replace(&mut self.outlier, if is_outlier { off } else { 0.0 });
-        if is_outlier && off * last > 0.0 {
-            // Less load has less noise.
-            self.variance *= if load < self.mean { (load / self.mean).powi(2) } else { 1.0 };
-            (self.mean, self.weight, self.outlier) = (load, 1.0, 0.0);
-            return;
-        }
-        // As in a Kalman filter, the earlier reports count the less, the larger the doubt is compared with
-        // the noise.
-        if doubt > 0.0 {
-            let variance = self.variance + (OUTLIER_PART * self.mean).powi(2) + f64::EPSILON;
-            self.weight *= variance / (variance + self.weight * doubt * doubt);
-        }
-        // A single outlier counts fully once it has proved to be a burst.
-        for off in [(last != 0.0).then_some(last), (!is_outlier).then_some(off)].into_iter().flatten() {
-            // This part of the difference is noise. The rest is an error of the mean.
-            let noise = off * off * self.weight / (self.weight + 1.0);
-            self.weight = (self.weight + 1.0).min(REPORTS_MAX);
-            if self.weight >= 2.0 {
-                self.variance += (noise - self.variance) / (reports - 1.0).clamp(1.0, REPORTS_MAX);
+    /// The reads at which the reports have stayed although the store got more. A store counts only the reads
+    /// that it serves, so it looks idle when it cannot keep up.
+    fn plateau(&self) -> Option<f64> {
+        let recent = self.periods.iter().take(MISSING_PERIODS);
+        let mut shown = recent.clone().map(|period| period.moved[Reads]).reduce(f64::min)?;
+        let lowest = recent.map(|period| period.work[Reads]).reduce(f64::min)?;
+        let (mut highest, mut rise) = (0.0_f64, 0.0_f64);
+        for period in self.periods.iter().take(FILLING_PERIODS) {
+            highest = highest.max(period.work[Reads]);
+            rise = rise.max(highest - period.work[Reads]);
+            if lowest < (highest * (1.0 - FALL_PART_MAX)).max(IDLE_WORK) {
+                return None;
             }
-            self.mean = (self.mean + off / self.weight).max(0.0);
+            let got = shown - period.moved[Reads];
+            let noise = || self.noise_at(lowest).map(|noise| noise * MISSING_STEPS_MIN);
+            if rise < got * RISE_PART_MIN
+                && got - rise > highest * MISSING_PART_MIN
+                && noise().is_some_and(|noise| got - rise > noise)
+            {
+                return Some(highest);
+            }
+            shown -= period.ended;
         }
+        None
+    }
+
+    /// The usual step of the reads at about this level. None if the store has not been there for long enough,
+    /// because less load has less noise.
+    fn noise_at(&self, reads: f64) -> Option<f64> {
+        let similar = self.periods.iter().take_while(|period| period.work[Reads] >= reads * SIMILAR_PART);
+        let history: Vec<f64> = self.history().zip(similar).map(|(work, _)| work[Reads]).collect();
+        (history.len() >= NOISE_PERIODS_MIN).then(|| Gauge::usual_step(&history))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::measures::Vector;
     use super::*;
 
-    fn all(load: f64) -> Measures {
-        Measures([load; MEASURES])
+    fn all(work: f64) -> Work {
+        Vector([work; 3])
     }
 
-    /// A report every 10 s.
-    fn gauge_after(loads: &[f64]) -> Gauge {
+    /// A report every 10 s. A Region with the work 0.25 arrives 6 s after the sixth.
+    fn gauge_after(reports: &[f64]) -> Gauge {
         let mut gauge = Gauge::default();
-        (1..).zip(loads).for_each(|(nth, load)| gauge.report(all(*load), 10, Time(nth * 10_000)));
+        for (nth, work) in (1..).zip([0.5; 6].iter().chain(reports)) {
+            gauge.report(all(*work), 0.0, 10, Time(nth * 10_000));
+            if nth == 6 {
+                gauge.change(all(0.25), Time(66_000));
+            }
+        }
         gauge
     }
 
     #[test]
-    fn a_region_that_arrives_between_two_reports_counts_once() {
-        let mut gauge = gauge_after(&[100.0; 6]);
-        gauge.change(all(50.0), Time(66_000));
-        assert_eq!(gauge.load(), all(150.0));
-        gauge.report(all(120.0), 10, Time(70_000));
-        gauge.report(all(150.0), 10, Time(80_000));
-        assert_eq!((gauge.load(), gauge.noise()), (all(150.0), all(0.0)));
+    fn a_region_that_arrives_between_two_reports_counts_once_in_all_periods() {
+        let gauge = gauge_after(&[0.6, 0.75]);
+        assert!(gauge.history().len() == 8 && gauge.history().all(|work| (work[Reads] - 0.75).abs() < 1e-9));
+        assert_eq!((gauge.filling(), gauge_after(&[]).filling()), ((0.25, 0.25), (0.25, 0.0)));
     }
 
     #[test]
-    fn a_region_that_leaves_before_the_first_report_does_no_harm() {
+    fn a_store_whose_reports_do_not_rise_is_at_its_capacity_until_they_do() {
+        let capacity = |reports: &[f64]| gauge_after(reports).capacity();
+        assert_eq!((capacity(&[0.5; 4]), capacity(&[0.5; 6])), (None, Some(0.5)));
+        assert_eq!(capacity(&[0.5, 0.5, 0.5, 0.5, 0.5, 0.5, 0.4]), Some(0.5));
+        assert_eq!(capacity(&[0.5, 0.5, 0.5, 0.5, 0.5, 0.5, 0.6]), None);
+        assert_eq!(capacity(&[0.6, 0.75, 0.5, 0.5, 0.5, 0.5, 0.5, 0.5]), None, "the load has come and gone");
+        assert_eq!(capacity(&[0.4, 0.3, 0.3, 0.3, 0.3, 0.3, 0.3]), None, "all load has fallen");
+    }
+
+    #[test]
+    fn one_long_report_does_not_show_a_capacity() {
+        let mut gauge = gauge_after(&[]);
+        gauge.report(all(0.5), 0.0, 120, Time(180_000));
+        assert_eq!((gauge.history().len(), gauge.capacity()), (7, None));
+    }
+
+    #[test]
+    fn frequent_reports_are_no_more_evidence_than_the_usual_ones() {
         let mut gauge = Gauge::default();
-        gauge.change(all(-50.0), Time(1_000));
-        [20_000, 30_000, 40_000].into_iter().for_each(|at| gauge.report(all(100.0), 10, Time(at)));
-        assert_eq!((gauge.load(), gauge.noise()), (all(100.0), all(0.0)));
-    }
-
-    #[test]
-    fn the_noise_of_a_high_load_ends_with_it() {
-        let gauge = gauge_after(&[&[900.0, 1_100.0].repeat(9)[..], &[50.0; 2]].concat());
-        assert!(gauge.load()[0] == 50.0 && gauge.noise()[0] < 10.0, "{gauge:?}");
-    }
-
-    #[test]
-    fn load_that_begins_during_the_first_reports_is_not_noise() {
-        for reports in [[0.0, 0.0, 100.0, 100.0], [0.0, 40.0, 100.0, 100.0], [40.0, 100.0, 100.0, 100.0]] {
-            let gauge = gauge_after(&reports);
-            assert_eq!((gauge.load()[0], gauge.noise()[0]), (100.0, 0.0), "{reports:?}");
-        }
-    }
-
-    #[test]
-    fn a_burst_is_noise_and_two_high_reports_are_a_new_load() {
-        let after = |last: &[f64]| gauge_after(&[&[100.0; 18], last].concat());
-        assert_eq!(after(&[300.0]).load()[0], 100.0);
-        let (burst, changed) = (after(&[300.0, 100.0]), after(&[300.0, 300.0]));
-        assert!((110.0..112.0).contains(&burst.load()[0]) && burst.noise()[0] > 20.0, "{burst:?}");
-        assert_eq!((changed.load()[0], changed.noise()[0], changed.weight(0)), (300.0, 0.0, 1.0));
+        (1..=30).for_each(|nth| gauge.report(all(0.5), 0.0, 2, Time(nth * 2_000)));
+        assert_eq!(gauge.history().collect::<Vec<_>>(), [all(0.5); 6]);
     }
 }

@@ -2,18 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use super::average::Average;
 use crate::model::{Load, RegionId, Time, Traffic};
 
 /// Regions that are kept per store and kind of load. When the table is full, the Region with the lowest load
 /// leaves.
-const REGIONS_MAX: usize = 64;
+pub(super) const REGIONS_MAX: usize = 64;
+
+/// The mean load of a Region covers about this many reports.
+const MEAN_REPORTS: u64 = 3;
+/// A load that rises or falls by this factor is a new load.
+pub(super) const NEW_LOAD_FACTOR: f64 = 2.0;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HotRegion {
-    pub load: Average,
-    /// When the last report arrived.
+    pub mean: Load,
+    pub reports: u64,
+    /// Since when the Region has had about this load or more.
+    pub since: Time,
+    /// When the last report arrived, and the one before it.
     pub updated: Time,
+    pub previous: Time,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -29,11 +37,21 @@ impl Hottest {
         self.0.iter().map(|(region, hot)| (*region, hot))
     }
 
+    /// The bytes per second of the Region that has the fewest. None unless the table is full.
+    pub fn least_bytes(&self) -> Option<f64> {
+        self.0.values().map(|hot| hot.mean.bytes).reduce(f64::min).filter(|_| self.0.len() >= REGIONS_MAX)
+    }
+
     /// The next report of the Region replaces all earlier ones.
     pub fn restart(&mut self, region: RegionId) {
         if let Some(hot) = self.0.get_mut(&region) {
-            hot.load.restart();
+            hot.reports = 0;
         }
+    }
+
+    /// The load of a Region that has just been listed is older than that.
+    pub fn set_since(&mut self, region: RegionId, since: Time) {
+        self.0.entry(region).and_modify(|hot| hot.since = since);
     }
 
     pub fn retain(&mut self, stays: impl Fn(RegionId) -> bool) {
@@ -44,7 +62,7 @@ impl Hottest {
     /// of hot Regions.
     pub fn report(&mut self, region: RegionId, load: Load, least: Traffic, now: Time) -> Option<RegionId> {
         let is_full = self.0.len() >= REGIONS_MAX && !self.0.contains_key(&region);
-        let heats = self.0.iter().map(|(region, hot)| (heat(hot.load.mean, least), *region));
+        let heats = self.0.iter().map(|(region, hot)| (heat(hot.mean, least), *region));
         let coldest = if is_full { heats.min_by(|a, b| a.0.total_cmp(&b.0)) } else { None };
         if let Some((heat_of_coldest, coldest)) = coldest {
             if heat(load, least) <= heat_of_coldest {
@@ -53,8 +71,14 @@ impl Hottest {
             self.0.remove(&coldest);
         }
         let hot = self.0.entry(region).or_default();
-        hot.load.add(load);
-        hot.updated = now;
+        let (new, old) = (heat(load, least), heat(hot.mean, least));
+        let (has_risen, has_fallen) = (new > old * NEW_LOAD_FACTOR, new * NEW_LOAD_FACTOR < old);
+        // The first report usually began before the load did, so the second one replaces it.
+        let count = if has_risen || has_fallen { 1 } else { hot.reports.clamp(1, MEAN_REPORTS) };
+        hot.mean = hot.mean.with(load, |mean, new| mean + (new - mean) / count as f64);
+        hot.previous = if hot.updated == Time(0) { now } else { hot.updated };
+        hot.since = if has_risen { hot.previous } else { hot.since };
+        (hot.reports, hot.updated) = (hot.reports.saturating_add(1), now);
         coldest.map(|(_, region)| region)
     }
 }
@@ -88,6 +112,18 @@ mod tests {
         assert_eq!(report(101, 900.0), None, "it is there already");
         assert_eq!(hottest.iter().count(), REGIONS_MAX);
         assert!(hottest.get(RegionId(1)).is_none() && hottest.get(RegionId(100)).is_none());
-        assert_eq!(hottest.get(RegionId(101)).unwrap().load.reports, 2);
+        assert_eq!(hottest.get(RegionId(101)).unwrap().reports, 2);
+    }
+
+    #[test]
+    fn a_load_is_as_old_as_its_last_steep_rise() {
+        let (mut hottest, least) = (Hottest::default(), Traffic::default());
+        let mut report = |bytes: f64, second: u64| {
+            hottest.report(RegionId(1), Load { bytes, ..Load::default() }, least, Time(second));
+            hottest.get(RegionId(1)).map(|hot| (hot.mean.bytes, hot.since.0)).unwrap()
+        };
+        let reports = [(8.0, 10), (10.0, 20), (14.0, 30), (90.0, 40), (20.0, 50)];
+        let expected = [(8.0, 10), (10.0, 10), (12.0, 10), (90.0, 30), (20.0, 30)];
+        assert_eq!(reports.map(|(bytes, second)| report(bytes, second)), expected);
     }
 }

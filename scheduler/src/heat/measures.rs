@@ -1,36 +1,90 @@
-//! The reads and writes of a store or replica as one vector, so that a decision weighs all measures together.
+//! The load of a store or replica as stores report it, and the work that it causes.
+//!
+//! Work is the part of a plausible store's capacity that a load needs. The measures of one kind add up to one
+//! number, so they cannot pull a decision in different directions, and one that limits nothing has no say.
 
 use std::array;
 use std::ops::{Add, AddAssign, Index, Mul, Sub, SubAssign};
 
+use crate::config::HotBalance;
 use crate::model::{Load, LoadKind, LoadMeasure};
 
-pub(crate) const MEASURES: usize = 8;
+/// What a store can plausibly do per second, in the order of [`Measures`]. Stores do not report their
+/// capacity, and decisions only need its order of magnitude.
+const CAPACITY: [f64; 8] = [500e6, 5e6, 200e3, 800.0, 100e6, 2e6, 50e3, 800.0];
+/// No store comes near this work in one measure. An absurd report would otherwise swallow all later sums.
+const WORK_MAX: f64 = 1_000.0;
 
-/// The bytes, keys, queries and CPU time of reads, and then those of writes. A change of load can be
-/// negative.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Measures(pub [f64; MEASURES]);
+/// A change of load can be negative.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Vector<const N: usize>(pub [f64; N]);
 
-/// What the measure with this index counts.
-pub(crate) const fn meaning(measure: usize) -> (LoadKind, LoadMeasure) {
-    let kind = if measure < MEASURES / 2 { LoadKind::Read } else { LoadKind::Write };
-    (kind, LoadMeasure::ALL[measure % LoadMeasure::ALL.len()])
+/// The bytes, keys, queries and CPU time of reads, and then those of writes.
+pub(crate) type Measures = Vector<8>;
+
+/// One number for each [`WorkKind`].
+pub(crate) type Work = Vector<3>;
+
+/// The kinds of work, which are balanced separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WorkKind {
+    Reads,
+    /// Only the leader executes the queries that write.
+    WriteQueries,
+    /// Every replica stores what is written.
+    Writes,
 }
 
-/// True for written bytes and keys, which every replica stores. All other load usually follows the leader.
-pub(crate) const fn is_replicated(measure: usize) -> bool {
-    matches!(meaning(measure), (LoadKind::Write, LoadMeasure::Bytes | LoadMeasure::Keys))
+impl WorkKind {
+    pub(crate) const ALL: [WorkKind; 3] = [WorkKind::Reads, WorkKind::WriteQueries, WorkKind::Writes];
+
+    pub(crate) const fn load_kind(self) -> LoadKind {
+        if matches!(self, WorkKind::Reads) { LoadKind::Read } else { LoadKind::Write }
+    }
+
+    const fn of_measure(measure: usize) -> WorkKind {
+        match measure {
+            0..4 => WorkKind::Reads,
+            4 | 5 => WorkKind::Writes,
+            _ => WorkKind::WriteQueries,
+        }
+    }
+}
+
+/// The work for one unit of each measure.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Prices(Measures);
+
+impl Prices {
+    /// A measure counts the less, the later the priorities name it.
+    pub fn new(settings: &HotBalance) -> Prices {
+        Prices(Measures::from_fn(|m| {
+            let (kind, unit) = (WorkKind::of_measure(m), LoadMeasure::ALL[m % LoadMeasure::ALL.len()]);
+            let priorities = match kind {
+                _ if settings.left_out == Some(kind.load_kind()) => return 0.0,
+                WorkKind::Reads => &settings.read_priorities,
+                WorkKind::WriteQueries => &settings.write_leader_priorities,
+                WorkKind::Writes => &settings.write_peer_priorities,
+            };
+            let rank =
+                if priorities.is_empty() { Some(0) } else { priorities.iter().position(|it| *it == unit) };
+            rank.map_or(0.0, |rank| 1.0 / (1 + rank) as f64 / CAPACITY[m])
+        }))
+    }
+
+    pub fn work(&self, load: Measures) -> Work {
+        let mut work = Work::default();
+        for m in 0..CAPACITY.len() {
+            work.0[WorkKind::of_measure(m) as usize] += (load.0[m] * self.0.0[m]).clamp(-WORK_MAX, WORK_MAX);
+        }
+        work
+    }
 }
 
 impl Measures {
     pub fn of(read: Load, written: Load) -> Measures {
         let [a, b] = [read, written].map(|load| [load.bytes, load.keys, load.queries, load.cpu_percent]);
-        Measures([a[0], a[1], a[2], a[3], b[0], b[1], b[2], b[3]])
-    }
-
-    pub fn from_fn(measure: impl FnMut(usize) -> f64) -> Measures {
-        Measures(array::from_fn(measure))
+        Vector([a[0], a[1], a[2], a[3], b[0], b[1], b[2], b[3]])
     }
 
     pub fn load(&self, kind: LoadKind) -> Load {
@@ -39,46 +93,80 @@ impl Measures {
     }
 }
 
-impl Index<usize> for Measures {
+impl Index<WorkKind> for Work {
     type Output = f64;
 
-    fn index(&self, measure: usize) -> &f64 {
-        &self.0[measure]
+    fn index(&self, kind: WorkKind) -> &f64 {
+        &self.0[kind as usize]
     }
 }
 
-impl Add for Measures {
-    type Output = Measures;
-
-    fn add(self, other: Measures) -> Measures {
-        Measures::from_fn(|m| self[m] + other[m])
+impl<const N: usize> Vector<N> {
+    pub fn from_fn(number: impl FnMut(usize) -> f64) -> Self {
+        Vector(array::from_fn(number))
     }
 }
 
-impl Sub for Measures {
-    type Output = Measures;
-
-    fn sub(self, other: Measures) -> Measures {
-        Measures::from_fn(|m| self[m] - other[m])
+impl<const N: usize> Default for Vector<N> {
+    fn default() -> Self {
+        Vector([0.0; N])
     }
 }
 
-impl Mul<f64> for Measures {
-    type Output = Measures;
+impl<const N: usize> Add for Vector<N> {
+    type Output = Self;
 
-    fn mul(self, factor: f64) -> Measures {
-        Measures::from_fn(|m| self[m] * factor)
+    fn add(self, other: Self) -> Self {
+        Self::from_fn(|at| self.0[at] + other.0[at])
     }
 }
 
-impl AddAssign for Measures {
-    fn add_assign(&mut self, other: Measures) {
+impl<const N: usize> Sub for Vector<N> {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self::from_fn(|at| self.0[at] - other.0[at])
+    }
+}
+
+impl<const N: usize> Mul<f64> for Vector<N> {
+    type Output = Self;
+
+    fn mul(self, factor: f64) -> Self {
+        Self::from_fn(|at| self.0[at] * factor)
+    }
+}
+
+impl<const N: usize> AddAssign for Vector<N> {
+    fn add_assign(&mut self, other: Self) {
         *self = *self + other;
     }
 }
 
-impl SubAssign for Measures {
-    fn sub_assign(&mut self, other: Measures) {
+impl<const N: usize> SubAssign for Vector<N> {
+    fn sub_assign(&mut self, other: Self) {
         *self = *self - other;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn measures_count_in_the_order_of_their_priorities() {
+        let at_capacity = |settings: &HotBalance| Prices::new(settings).work(Vector(CAPACITY)).0;
+        let settings = HotBalance {
+            read_priorities: vec![LoadMeasure::Queries, LoadMeasure::Bytes],
+            write_peer_priorities: vec![LoadMeasure::Keys],
+            ..HotBalance::default()
+        };
+        for (settings, expected) in [(HotBalance::default(), [4.0, 2.0, 2.0]), (settings, [1.5, 2.0, 1.0])] {
+            let work = at_capacity(&settings);
+            assert!(
+                work.iter().zip(expected).all(|(work, expected)| (work - expected).abs() < 1e-9),
+                "{work:?}"
+            );
+        }
     }
 }

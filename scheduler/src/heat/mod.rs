@@ -1,10 +1,9 @@
 //! The load of each store, and the Regions that cause it.
 //!
 //! Stores report their totals, and the Regions that are read most. Leaders of Regions report writes. A Region
-//! is hot when it has clearly more load than the mean Region, and enough to matter for a store. Only
-//! `balance-hot-region-scheduler` moves hot Regions to balance anything.
+//! is hot when it has clearly more load than the mean Region, and enough to matter for a store. Hot
+//! Regions move only where that evens out the load.
 
-mod average;
 mod following;
 mod footprint;
 mod gauge;
@@ -16,17 +15,19 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use crate::config::KeyRange;
+use crate::config::{HotBalance, KeyRange, SchedulerSettings};
 use crate::index::{Index, ListRole, Slot, StoreLists, flag};
 use crate::model::{
     Load, LoadKind, RegionId, RegionMeta, RegionReport, StoreId, StoreTraffic, Time, Traffic,
 };
 use crate::store_map::StoreMap;
-use following::Carried;
-pub(crate) use footprint::{Footprint, Places, Shift, places};
-pub(crate) use gauge::Gauge;
+use following::{Arrival, Carried};
+pub(crate) use footprint::{Evidence, Footprint, Places, places};
+pub(crate) use gauge::{Gauge, HISTORY_S, IDLE_WORK, PERIOD_S, PERIODS};
 use hottest::{HotRegion, Hottest};
-pub(crate) use measures::{MEASURES, Measures, is_replicated, meaning};
+use measures::Prices;
+pub use measures::WorkKind;
+pub(crate) use measures::{Measures, Work};
 
 /// A Region is hot from this ratio to the mean on.
 pub(crate) const HOT_RATIO: f64 = 1.15;
@@ -34,7 +35,7 @@ pub(crate) const HOT_RATIO: f64 = 1.15;
 /// when there are many Regions with different loads.
 pub(crate) const STORE_PART_MIN: f64 = 0.001;
 /// Number of reports after which a load counts.
-pub(crate) const REPORTS_MIN: u64 = 2;
+const REPORTS_MIN: u64 = 2;
 /// Intervals in seconds for which the traffic in a Region heartbeat counts. A shorter one says little.
 /// Leaders of idle Regions report every few minutes. A longer interval comes from a new leader, and begins
 /// before it led.
@@ -46,6 +47,9 @@ pub(crate) const HOT_RATES_MIN: Traffic = Traffic { bytes: 100, keys: 10, querie
 const STORES_PART: usize = 32;
 /// A store serves follower reads if its followers have more than this part of the reads that it lists.
 const FOLLOWER_PART_MIN: f64 = 0.25;
+/// A Region whose CPU use is unknown needs at most this many times as much for a byte as the whole cluster.
+/// The rest of its store's CPU use belongs to no Region, like that of `ANALYZE`, and does not move.
+const CPU_RATIO_MAX: f64 = 2.0;
 /// No Region reaches this load.
 const UNREACHED: Traffic =
     Traffic { bytes: u64::MAX, keys: u64::MAX, queries: u64::MAX, cpu_percent: u64::MAX };
@@ -53,6 +57,13 @@ const UNREACHED: Traffic =
 #[derive(Clone, Debug)]
 pub(crate) struct Heat {
     stores: StoreMap<StoreHeat>,
+    prices: Prices,
+    /// When the last store has reported.
+    now: Time,
+    /// A forecast gets no reports, so it does not wait for them.
+    pub is_forecast: bool,
+    /// The CPU use for each byte per second that is read from the stores that report both.
+    cpu_per_byte: f64,
     /// The lowest load per second of hot Regions, as users set it.
     rates_min: Traffic,
     /// The same for the present loads of the stores.
@@ -72,11 +83,16 @@ pub(crate) struct Heat {
 #[derive(Clone, Debug, Default)]
 struct StoreHeat {
     gauge: Gauge,
+    /// The mean of its last few reports. None before the first.
+    load: Option<Measures>,
+    arrivals: Vec<Arrival>,
     reads: Hottest,
     writes: Hottest,
     /// The CPU use for each byte per second that is read from a Region whose own CPU use is not known.
     cpu_per_byte: f64,
     follower_reads: bool,
+    /// The most bytes per second that are read from a Region that is not among the hottest.
+    unlisted_bytes: f64,
 }
 
 /// A replica of a hot Region.
@@ -100,6 +116,10 @@ impl Default for Heat {
     fn default() -> Self {
         Heat {
             stores: StoreMap::default(),
+            prices: Prices::new(&HotBalance::default()),
+            now: Time(0),
+            is_forecast: false,
+            cpu_per_byte: 0.0,
             rates_min: HOT_RATES_MIN,
             least_read: UNREACHED,
             least_written: UNREACHED,
@@ -121,19 +141,27 @@ impl StoreHeat {
 }
 
 impl Heat {
-    /// Sets the lowest load per second of hot Regions. It applies from the next report of a store on.
-    pub fn set_rates_min(&mut self, least: Traffic) {
-        self.rates_min = least;
+    /// The settings apply from the next report of a store on.
+    pub fn configure(&mut self, settings: &SchedulerSettings) {
+        (self.rates_min, self.prices) = (settings.hot_rates_min, Prices::new(&settings.hot_balance));
         self.least_stays_for = 0;
     }
 
-    pub fn rates_min(&self) -> Traffic {
-        self.rates_min
+    pub fn now(&self) -> Time {
+        self.now
     }
 
-    /// The estimate of a store's load. None before its first report.
+    pub fn work(&self, load: Measures) -> Work {
+        self.prices.work(load)
+    }
+
     pub fn gauge(&self, store: StoreId) -> Option<&Gauge> {
-        self.stores.get(store).map(|heat| &heat.gauge).filter(|gauge| gauge.reports > 0)
+        self.stores.get(store).map(|heat| &heat.gauge)
+    }
+
+    /// True if some store has at least the load that users ask of a hot Region.
+    pub fn has_load(&self, kind: LoadKind) -> bool {
+        self.stores.values().filter_map(|heat| heat.load).any(|load| load.load(kind).reaches(self.rates_min))
     }
 
     pub fn has_follower_reads(&self, store: StoreId) -> bool {
@@ -142,10 +170,9 @@ impl Heat {
 
     /// A new store has no replicas, so its load is known without waiting for reports.
     pub fn store_is_empty(&mut self, store: StoreId, now: Time) {
-        let gauge = &mut self.stores.get_or_insert_with(store, StoreHeat::default).gauge;
-        while gauge.reports < REPORTS_MIN {
-            gauge.report(Measures::default(), 0, now);
-        }
+        let heat = self.stores.get_or_insert_with(store, StoreHeat::default);
+        heat.gauge.set_empty(now);
+        heat.load.get_or_insert_default();
     }
 
     /// Handles the totals of a store and the reads of its Regions. `written` replaces the store's own figure.
@@ -157,30 +184,71 @@ impl Heat {
         now: Time,
     ) {
         let (store, seconds) = (traffic.store, traffic.interval_s);
-        if seconds == 0 {
+        if seconds == 0 || seconds > *INTERVALS_S.end() {
             return;
         }
-        let gauge = &mut self.stores.get_or_insert_with(store, StoreHeat::default).gauge;
+        let began = Time(now.0.saturating_sub(seconds.saturating_mul(1_000)));
+        self.now = now;
+
+        let heat = self.stores.get_or_insert_with(store, StoreHeat::default);
+        let mut read = Load::of(traffic.read, seconds);
         if written.is_some() {
-            gauge.forget_changes(LoadKind::Write);
+            heat.gauge.forget_written_changes();
         }
         let written = written.unwrap_or_else(|| Load::of(traffic.written, seconds));
-        gauge.report(Measures::of(Load::of(traffic.read, seconds), written), seconds, now);
+        let load = Measures::of(read, written);
+        heat.load = Some(heat.load.map_or(load, |known| (known + load) * 0.5));
+        // A store that reports no CPU use is not idle for that.
+        if read.cpu_percent == 0.0 {
+            read.cpu_percent = read.bytes * self.cpu_per_byte;
+        }
+
         if self.least_stays_for == 0 {
             self.set_least(index);
             self.least_stays_for = self.stores.iter().count() / STORES_PART;
         } else {
             self.least_stays_for -= 1;
         }
-        self.reads_reported(traffic, index, now);
+
+        let ended = self.ended_arrivals(traffic, began).with(self.fallen_reads(traffic), |a, b| a + b);
+        let ended = self.work(Measures::of(ended, Load::default()))[WorkKind::Reads];
+        let work = self.work(Measures::of(read, written));
+        self.stores.get_or_insert_with(store, StoreHeat::default).gauge.report(work, ended, seconds, now);
+        self.reads_reported(traffic, read, began, index);
     }
 
-    fn reads_reported(&mut self, traffic: &StoreTraffic, index: &Index, now: Time) {
-        let (store, seconds, least) = (traffic.store, traffic.interval_s, self.least_read);
+    /// The reads of the store's hot Regions that have fallen steeply in this report, without having moved.
+    fn fallen_reads(&self, traffic: &StoreTraffic) -> Load {
+        let Some(heat) = self.stores.get(traffic.store) else { return Load::default() };
+        let mut fallen: BTreeMap<RegionId, Load> =
+            heat.reads.iter().map(|(id, hot)| (id, hot.mean)).collect();
+        for (region, reads) in &traffic.regions {
+            let bytes = Load::of(*reads, traffic.interval_s).bytes;
+            if fallen.get(region).is_some_and(|known| bytes * hottest::NEW_LOAD_FACTOR >= known.bytes) {
+                fallen.remove(region);
+            }
+        }
+        fallen.retain(|region, _| !self.has_left(*region, traffic.store));
+        fallen.values().fold(Load::default(), |sum, load| sum.with(*load, |sum, load| sum + load))
+    }
+
+    /// Handles the reads of a store's Regions, which it has counted from `began` on. `total` has all its
+    /// reads.
+    fn reads_reported(&mut self, traffic: &StoreTraffic, total: Load, began: Time, index: &Index) {
+        let (store, seconds, least, now) = (traffic.store, traffic.interval_s, self.least_read, self.now);
+        let Some(known) = self.stores.get(store) else { return };
+        let is_new =
+            |(region, load): &(RegionId, Load)| load.reaches(least) && known.reads.get(*region).is_none();
+        let new =
+            traffic.regions.iter().map(|(region, reads)| (*region, Load::of(*reads, seconds))).filter(is_new);
+        let older: Vec<(RegionId, Time)> = new
+            .take(hottest::REGIONS_MAX)
+            .filter_map(|(region, load)| Some((region, self.known_since(region, store, load, index)?)))
+            .collect();
+
         let Some(heat) = self.stores.get_mut(store) else { return };
         let role = |region: RegionId| index.role_on(index.find(region)?, store);
-        let began = Time(now.0.saturating_sub(seconds.saturating_mul(1_000)));
-        let (mut loads, mut rest) = (BTreeMap::new(), Load::of(traffic.read, seconds));
+        let (mut loads, mut rest) = (BTreeMap::new(), total);
         let (mut of_followers, mut of_all) = (0.0, 0.0);
         for (region, reads) in &traffic.regions {
             let load = Load::of(*reads, seconds);
@@ -195,11 +263,11 @@ impl Heat {
                 rest = if load.cpu_percent > 0.0 { rest.with(load, |rest, load| rest - load) } else { rest };
             }
         }
-        heat.cpu_per_byte = if rest.bytes >= 1.0 { rest.cpu_percent.max(0.0) / rest.bytes } else { 0.0 };
+        heat.cpu_per_byte =
+            (rest.cpu_percent.max(0.0) / rest.bytes.max(1.0)).min(self.cpu_per_byte * CPU_RATIO_MAX);
         heat.follower_reads = of_followers > of_all * FOLLOWER_PART_MIN;
         let is_over = |(region, hot): &(RegionId, &HotRegion)| {
-            !loads.contains_key(region)
-                && hot.load.mean.with(hot.load.mean, |mean, _| mean / 2.0).reaches(least)
+            !loads.contains_key(region) && hot.mean.with(hot.mean, |mean, _| mean / 2.0).reaches(least)
         };
         let ended: Vec<RegionId> = heat.reads.iter().filter(is_over).map(|(region, _)| region).collect();
         let mut changed: Vec<RegionId> =
@@ -210,6 +278,8 @@ impl Heat {
             heat.reads.report(region, load, least, now);
             changed.push(region);
         }
+        heat.unlisted_bytes = heat.reads.least_bytes().unwrap_or(least.bytes as f64);
+        older.into_iter().for_each(|(region, since)| heat.reads.set_since(region, since));
         // Most of these Regions were hot before, too.
         changed.sort_unstable();
         changed.dedup();
@@ -334,12 +404,12 @@ impl Heat {
     }
 
     fn counts(&self, hot: &HotRegion) -> bool {
-        hot.load.reports >= REPORTS_MIN && hot.load.mean.reaches(self.rates_min)
+        hot.reports >= REPORTS_MIN && hot.mean.reaches(self.rates_min)
     }
 
     /// The loads of all stores that have reported any, for reads and for writes, ordered by ID.
     pub fn totals(&self) -> impl Iterator<Item = (StoreId, Load, Load)> + '_ {
-        let loads = self.stores.iter().filter_map(|(store, _)| Some((store, self.gauge(store)?.load())));
+        let loads = self.stores.iter().filter_map(|(store, heat)| Some((store, heat.load?)));
         loads.map(|(store, load)| (store, load.load(LoadKind::Read), load.load(LoadKind::Write)))
     }
 
@@ -361,15 +431,15 @@ impl Heat {
                 is_leader: role == ListRole::Leader,
                 is_learner: role == ListRole::Learner,
                 stores: index.replicas(slot).into_iter().map(|(store, _)| index.store_id(store)).collect(),
-                load: hot.load.mean,
-                reports: hot.load.reports,
+                load: hot.mean,
+                reports: hot.reports,
                 updated: hot.updated,
             })
         };
         let mut peers: Vec<HotPeer> = heat
             .hottest(kind)
             .iter()
-            .filter(|(_, hot)| hot.load.mean.reaches(self.rates_min))
+            .filter(|(_, hot)| hot.mean.reaches(self.rates_min))
             .filter_map(peer)
             .collect();
         peers.sort_by(|a, b| b.load.bytes.total_cmp(&a.load.bytes).then(a.region.cmp(&b.region)));
@@ -401,11 +471,14 @@ impl Heat {
     /// Computes from which load on a Region is hot. This reads all stores.
     fn set_least(&mut self, index: &Index) {
         let (mut sum, mut stores, mut replicas) = (Measures::default(), 0_usize, 0);
+        let mut bytes_with_cpu = 0.0;
         for (store, read, written) in self.totals() {
+            bytes_with_cpu += if read.cpu_percent > 0.0 { read.bytes } else { 0.0 };
             (sum, stores) = (sum + Measures::of(read, written), stores + 1);
             replicas += index.store(store).map_or(0, StoreLists::count);
         }
         let (read, written, min) = (sum.load(LoadKind::Read), sum.load(LoadKind::Write), self.rates_min);
+        self.cpu_per_byte = if bytes_with_cpu >= 1.0 { read.cpu_percent / bytes_with_cpu } else { 0.0 };
         let (stores, regions) = (stores.max(1) as f64, index.len().max(1) as f64);
         let least = |sum: f64, holders: f64, min: u64| {
             let hot = (sum / holders * HOT_RATIO).max(sum / stores * STORE_PART_MIN);

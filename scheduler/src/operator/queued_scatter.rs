@@ -3,7 +3,8 @@
 //! repair.
 //!
 //! A request also waits for an operator of the balance. Replacing that operator would waste its snapshot and
-//! leave its learner or joint state to a repair, and a command that is still on its way would end the scatter.
+//! leave its learner or joint state to a repair, and a command that is still on its way would end the
+//! scatter.
 
 use super::{Cause, OperatorController, OperatorRequest, start_requested};
 use crate::explain::Subject;

@@ -17,6 +17,7 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::Resting => Refusal::Resting { region, left_ms: SOME_MS },
         RefusalKind::TooLargeToMove => Refusal::TooLargeToMove { region, size_mib: 600, limit_mib: 512 },
         RefusalKind::AboveTarget => Refusal::AboveTarget(store),
+        RefusalKind::BelowTarget => Refusal::BelowTarget(store),
         RefusalKind::LacksLabel => Refusal::LacksLabel { store, label: "zone".to_owned() },
         RefusalKind::UnknownRegion => Refusal::UnknownRegion(region),
         RefusalKind::UnknownStore => Refusal::UnknownStore(store),

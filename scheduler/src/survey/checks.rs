@@ -72,6 +72,8 @@ pub enum FindingKind {
     },
     /// Stores that are too slow to get leaders. [`Finding::reason`] is about the first one.
     Slow,
+    /// Stores that get less than their share of the reads, because they could not serve more.
+    Saturated,
     /// Regions with several voters in one zone, although another zone has room.
     Crowded,
     /// Regions with a majority in one zone, because `location-labels` does not name the zones of the stores.
@@ -202,6 +204,12 @@ impl Finding {
                 Some(reason) if one => ("STORE_SLOW", reason.to_string()),
                 _ => ("STORE_SLOW", format!("{stores} {is} too slow to get leaders")),
             },
+            FindingKind::Saturated => (
+                "STORE_SATURATED",
+                format!(
+                    "the reads that {stores} served did not rise with the load, so PD keeps some reads away"
+                ),
+            ),
             FindingKind::Crowded => (
                 "REGION_CROWDED",
                 format!(
@@ -301,6 +309,7 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     findings.extend(flapping_stores(survey));
     findings.extend(damaged_stores(survey));
     findings.extend(slow_stores(survey));
+    findings.extend(saturated_stores(survey));
     findings.extend(crowded_regions(survey));
     findings.extend(ignored_zones(survey));
     findings.sort_by_key(|f| f.kind);
@@ -327,6 +336,7 @@ enum What {
     Damaged(StoreId),
     Evicted(StoreId),
     Slow(StoreId),
+    Saturated(StoreId),
     Halted,
     RepairsOff,
     LeadersEvicted,
@@ -347,6 +357,7 @@ impl FirstSeen {
                 (it.damaged > 0, What::Damaged(it.store)),
                 (it.is_evicted, What::Evicted(it.store)),
                 (it.slow.is_some(), What::Slow(it.store)),
+                (it.is_saturated, What::Saturated(it.store)),
             ]
         });
         let rest = [
@@ -560,6 +571,12 @@ fn damaged_stores(survey: &Survey) -> Option<Finding> {
 fn slow_stores(survey: &Survey) -> Option<Finding> {
     let reason = Some(survey.input.stores.iter().find_map(|store| store.slow.clone())?);
     Some(Finding { reason, ..of_stores(survey, FindingKind::Slow, |store| store.slow.is_some(), What::Slow) })
+}
+
+fn saturated_stores(survey: &Survey) -> Option<Finding> {
+    let is_saturated = |store: &SurveyStore| store.is_saturated;
+    let has_any = survey.input.stores.iter().any(is_saturated);
+    has_any.then(|| of_stores(survey, FindingKind::Saturated, is_saturated, What::Saturated))
 }
 
 fn crowded_regions(survey: &Survey) -> Option<Finding> {

@@ -33,6 +33,8 @@ pub struct SurveyStore {
     pub damaged: u64,
     /// Why the store is too slow to get leaders, if it is.
     pub slow: Option<Refusal>,
+    /// True if the store gets less than its share of the reads, because it could not serve more.
+    pub is_saturated: bool,
 }
 
 /// The progress of a store that is being removed.

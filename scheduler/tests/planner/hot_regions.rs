@@ -1,6 +1,8 @@
 //! The balance of load. Stores with too many reads or writes are relieved, and everything else stays where it
 //! is.
 
+use std::collections::BTreeSet;
+
 use crate::simulated::{SimCluster, SimLoad, key};
 use scheduler::{
     Cause, Config, HotBalance, Input, KeyRange, LabelConstraint, LabelRule, LoadKind, LoadMeasure,
@@ -37,11 +39,11 @@ fn hot_operators(cluster: &SimCluster) -> usize {
 /// Runs until the load is even, and checks that nothing moves for its sake afterwards.
 fn relieved(cluster: &mut SimCluster, kind: LoadKind) {
     assert!(highest_percent(cluster, kind) > 150, "{:?}", cluster.store_loads(kind));
-    cluster.run_until(600_000, "the load is even", |c| {
+    cluster.run_until(1_200_000, "the load is even", |c| {
         highest_percent(c, kind) <= 110 && c.planner.operators().next().is_none()
     });
-    // The planner goes on to 105 %, and waits for reports that confirm it.
-    cluster.run(120_000);
+    // The planner goes on to 105 % once that has lasted long enough.
+    cluster.run(480_000);
     let before = hot_operators(cluster);
     cluster.run(300_000);
     assert!(highest_percent(cluster, kind) <= 110, "{:?}", cluster.store_loads(kind));
@@ -316,6 +318,18 @@ fn hot_regions_go_to_the_stores_that_a_user_names() {
 }
 
 #[test]
+fn the_balance_of_leaders_leaves_granted_hot_regions_alone() {
+    let mut cluster = with_hot_reads();
+    let mut config = cluster.planner.config().clone();
+    config.schedulers.insert(SchedulerName::GrantHotRegion);
+    config.scheduler_settings.hot_region_stores = [4, 5, 6].map(StoreId).into();
+    cluster.send(Input::Config(config));
+    cluster.run(600_000);
+    let mut of_leaders = cluster.operator_log().filter(|event| event.kind == OperatorKind::Leader);
+    assert_eq!(of_leaders.find(|event| cluster.loads.contains_key(&event.region)), None);
+}
+
+#[test]
 fn a_full_store_does_not_keep_hot_regions_from_the_others() {
     let mut cluster = with_hot_reads();
     cluster.set_full(4, true);
@@ -373,7 +387,7 @@ fn hot_regions_do_not_merge() {
 
 /// Each store leads ten Regions with reads, and two stores lead twenty. In the end, these two have only
 /// Regions that are too heavy for a store at the mean. They must still not keep so much load that they are
-/// just not hot. The balance of leaders must not pass on a Region before its new store has reported its load.
+/// just not hot. The balance of leaders must not pass on a Region that has moved for its load.
 #[test]
 fn stores_that_take_load_end_near_the_mean() {
     let stores = 100;
@@ -387,8 +401,10 @@ fn stores_that_take_load_end_near_the_mean() {
     let load = |n: u64| (RegionId(n + 1), SimLoad::reads((1 + n / stores % 3) * MIB));
     cluster.loads = (0..30 * stores).filter(is_read).map(load).collect();
     cluster.run(300_000);
-    let mut others = cluster.operator_log().filter(|event| event.kind != OperatorKind::HotRegion);
-    assert_eq!(others.find(|event| cluster.loads.contains_key(&event.region)), None);
+    let moved = |kind| -> BTreeSet<RegionId> {
+        cluster.operator_log().filter(|event| event.kind == kind).map(|event| event.region).collect()
+    };
+    assert_eq!(moved(OperatorKind::Leader).intersection(&moved(OperatorKind::HotRegion)).next(), None);
     assert!(highest_percent(&cluster, LoadKind::Read) < 110, "{:?}", cluster.store_loads(LoadKind::Read));
 }
 

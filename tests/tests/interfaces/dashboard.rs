@@ -13,7 +13,7 @@ use tests::membership::under_one_leader;
 use tokio::task::JoinHandle;
 
 /// All routes of the dashboard and the v2 API. Some are repeated with the dashboard's prefix.
-const ROUTES: [&str; 26] = [
+const ROUTES: [&str; 27] = [
     "/dashboard",
     "/dashboard/",
     "/dashboard/assets/0/main.js",

@@ -66,7 +66,7 @@ async fn commands_show_what_their_routes_return() -> Result<()> {
 /// The recorded cluster with other loads: only Regions that store 1 leads are read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_with_hot_reads_gives_leaders_away() -> Result<()> {
-    const READ: u64 = 6_000_000;
+    const READ: u64 = 600_000_000;
     let limits = "leader-schedule-limit = 0\nregion-schedule-limit = 0\nreplica-schedule-limit = 0";
     // Only the scheduler for hot Regions can create operators.
     let recorded = "hot-regions-write-interval = \"1s\"";
@@ -89,12 +89,13 @@ async fn a_store_with_hot_reads_gives_leaders_away() -> Result<()> {
     let mut feed = Feed::new(state, connection, server.cluster_id().await?, Raise(0));
     feed.bootstrap().await?;
     feed.all().await.with_context(|| server.log_tail())?;
-    eventually("as many operators as the limit allows", TIMEOUT, async || {
+    // A store gets no second leader until its reports show the first, which these stores never do.
+    eventually("a transfer to each of the two followers", TIMEOUT, async || {
         feed.stores().await?;
         let operators = http::get_json(&format!("{base}/pd/api/v1/operators")).await?;
         let lines = operators.as_array().into_iter().flatten().filter_map(Value::as_str);
         let transfers = lines.filter(|line| line.starts_with("transfer-hot-read-leader"));
-        ensure!(transfers.count() == 4, "{operators}");
+        ensure!(transfers.count() == 2, "{operators}");
         Ok(())
     })
     .await?;

@@ -77,7 +77,9 @@ async fn a_hot_range_is_split_and_spread() -> Result<()> {
     loaded.ask(Method::DELETE, "v1/schedulers/balance-leader-scheduler", Value::Null).await?;
     // Writes so little data that the store does not split the Region by size.
     let keys = loaded.fill(48).await?;
-    let (client, read) = (stock_raw_client(&loaded.cluster.endpoints()).await?, keys.clone());
+    // PD leaves nearly idle stores alone, so each request reads about 1.5 MB.
+    let read: Vec<Vec<u8>> = keys.iter().cycle().take(32 * keys.len()).cloned().collect();
+    let client = stock_raw_client(&loaded.cluster.endpoints()).await?;
     let mut reader = JoinSet::new();
     reader.spawn(async move {
         let mut turns = tokio::time::interval(Duration::from_millis(100));
@@ -88,6 +90,8 @@ async fn a_hot_range_is_split_and_spread() -> Result<()> {
             let _ = client.batch_get(read.clone()).await;
         }
     });
+    let is_split = |region: &PlacedRegion| keys[0] < region.start_key && region.start_key <= keys[47];
+    loaded.wait("the hot range is split", |regions| regions.iter().any(is_split)).await?;
     loaded
         .wait("no store leads more than half of the hot keys", |regions| {
             let leader = |key: &Vec<u8>| regions.iter().rfind(|r| r.start_key <= *key)?.leader;

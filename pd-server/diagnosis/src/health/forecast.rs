@@ -131,7 +131,7 @@ fn summary(forecast: &Forecast) -> String {
 
 #[cfg(test)]
 mod tests {
-    use scheduler::{LoadKind, LoadLevel, LoadMeasure, Refusal, RegionId, StoreId};
+    use scheduler::{LoadLevel, Refusal, RegionId, StoreId, WorkKind};
 
     use super::*;
 
@@ -172,12 +172,10 @@ mod tests {
             held,
             format!("{moved}; balancing waits up to 3 min before it moves 2 recently scattered regions")
         );
-        let idlest =
-            LoadLevel { store: StoreId(4), kind: LoadKind::Read, measure: LoadMeasure::Cpu, percent: 96 };
+        let idlest = LoadLevel { store: StoreId(4), kind: WorkKind::Reads, percent: 96 };
         let busy =
             to_api(&Forecast { joined_load: Some(idlest), load_ms: Some(80_000), ..moving.clone() }).summary;
-        let share =
-            "after about 1 m 20 s each new store has at least 96 % of its share of the reads (in CPU time)";
+        let share = "after about 1 m 20 s each new store has at least 96 % of its share of the reads";
         assert_eq!(busy, format!("{moved}; busy regions move first, so {share}"));
         let stuck = to_api(&Forecast { unplaced: 1, ..moving.clone() }).summary;
         assert_eq!(stuck, format!("{moved}; 1 region cannot satisfy the placement rules"));

@@ -92,6 +92,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::RecentlyLeft { .. }
         | Refusal::Resting { .. }
         | Refusal::AboveTarget(_)
+        | Refusal::BelowTarget(_)
         | Refusal::LacksLabel { .. }
         | Refusal::ScatterQueued(_)
         | Refusal::NoLeaderTarget(_)
@@ -132,6 +133,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::MovesInFlight { store, .. }
         | Refusal::StoreLimit { store, .. }
         | Refusal::AboveTarget(store)
+        | Refusal::BelowTarget(store)
         | Refusal::LacksLabel { store, .. }
         | Refusal::NotPrepared { store, .. } => (Some(*store), None),
         Refusal::UnknownRegion(region)

@@ -57,8 +57,12 @@ impl HotChange {
             let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
             let weight_kib = cluster.weight_kib(slot);
             store.check_space(&cluster.config)?;
-            if !cluster.has_room(store, weight_kib) || targets.is_overfilled(cluster, self.to, weight_kib) {
+            // Stricter than the balance of sizes, which would otherwise take a replica away again.
+            if !cluster.has_room(store, weight_kib) || targets.is_overfilled(cluster, self.to, 0) {
                 return Err(Refusal::AboveTarget(self.to));
+            }
+            if targets.is_underfilled(cluster, self.from) {
+                return Err(Refusal::BelowTarget(self.from));
             }
             may_take_hot(cluster, store, weight_kib, now)?;
             // Snapshots can take minutes, so one place stays free for leader transfers.

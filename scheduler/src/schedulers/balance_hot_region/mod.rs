@@ -1,6 +1,6 @@
-//! Balances the load of reads and writes. A store that is busier or idler than its share gets a [`Case`],
-//! which starts the best change that is possible now, until the store is even. Running operators already
-//! count for the load of their stores, so no change waits for the effect of another one.
+//! Balances the load of reads and writes. A store that has been busier or idler than its share for a while
+//! gets a [`Case`], which starts the changes that pay. Running operators already count for the load of their
+//! stores, so no change waits for the effect of another one, unless a store has to confirm that it keeps up.
 
 mod case;
 mod change;
@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::balance::Targets;
 use crate::cluster::{Cluster, SchedulerName};
-use crate::explain::LoadVerdict;
+use crate::explain::{LoadVerdict, calm_verdict};
 use crate::model::{RegionId, StoreId, Time};
 use crate::operator::{OperatorController, OperatorKind};
 use crate::refusal::Refusal;
 use case::{Case, Outcome};
 
 /// Time between two evaluations of all stores in ms.
-const EVALUATE_MS: u64 = 1_000;
+const EVALUATE_MS: u64 = 2_000;
 /// The searches of one run look at about this many Regions, because heartbeats wait meanwhile.
 const REGIONS_PER_RUN: usize = 32_768;
 /// Time between two heartbeats of a store in ms.
@@ -45,7 +45,7 @@ impl BalanceHotRegion {
             return;
         }
         self.evaluate_at = now.after_ms(EVALUATE_MS);
-        cluster.share_load(targets.capacities(cluster, now).into_iter());
+        cluster.share_load(&targets.capacities(cluster, now), now);
         self.resting.retain(|_, until| now < *until);
         let mut known = std::mem::take(&mut self.cases);
         let case = |(store, _)| Some((store, Case::evaluate(cluster, store, known.remove(&store), now)?));
@@ -91,7 +91,10 @@ impl BalanceHotRegion {
                         now.after_ms(reports.max(RESTING_REPORTS_MIN).saturating_mul(REPORT_MS)),
                     );
                     has_moved |= change.moves_replica();
-                    Case::involve(&mut self.cases, change.other_than(store), case.sides(), now);
+                    if !change.moves_replica() {
+                        case.relieved = now;
+                        self.cases.entry(change.other_than(store)).and_modify(|other| other.relieved = now);
+                    }
                     self.active.push(store);
                 }
                 Outcome::WaitsFor(stores) => self.reserved.extend(stores),
@@ -120,7 +123,7 @@ impl BalanceHotRegion {
 
     /// What the scheduler does about the load of a store that has a share.
     pub fn verdict(&self, control: &OperatorController, now: Time, store: StoreId) -> LoadVerdict {
-        let Some(case) = self.cases.get(&store) else { return LoadVerdict::Even };
+        let Some(case) = self.cases.get(&store) else { return calm_verdict(&control.cluster, store) };
         match check_runs(control, now) {
             Ok(()) => case.verdict(),
             Err(refusal) => LoadVerdict::Blocked(refusal),

@@ -177,3 +177,31 @@ fn many_lukewarm_regions_count_like_a_few_hot_ones() {
     };
     check(scenario, |it, _| it.read.peak <= EVEN && it.replicas == 0);
 }
+
+/// Nine stores under skewed reads. The fifth can serve only 70 % of its share from the start of the run on.
+#[test]
+fn a_store_that_cannot_keep_up_is_relieved_and_named() {
+    for seed in 1..=3 {
+        let mut layout = Layout::new(seed, 1);
+        let stores = layout.stores_in_zones(9);
+        layout.tables(9, 90);
+        layout.zipf(400_000, 5_000, |region| &mut region.reads);
+        layout.deal_by_load(&stores);
+        let mut run = layout.boot();
+        run.until(60);
+        let cores = run.cluster.read_cores()[4];
+        run.cluster.store(5).cpu.cores = 0.7 * cores;
+
+        let mut highest = 0.0_f64;
+        for second in (70..=660).step_by(10) {
+            run.until(second);
+            highest = highest.max(run.cluster.read_cores()[4] / cores);
+        }
+        let last = run.cluster.read_cores()[4] / cores;
+        assert!(highest < 1.3 && (0.45..0.7).contains(&last), "seed {seed}: {highest}, then {last}");
+        let input = run.cluster.planner.survey_input(run.cluster.now);
+        let named: Vec<StoreId> =
+            input.stores.iter().filter(|it| it.is_saturated).map(|it| it.store).collect();
+        assert_eq!(named, [StoreId(5)], "seed {seed}");
+    }
+}

@@ -5,6 +5,7 @@
 mod calm;
 mod changes;
 mod data;
+mod histories;
 mod hot_spots;
 mod layout;
 mod run;

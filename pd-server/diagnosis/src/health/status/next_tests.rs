@@ -218,6 +218,7 @@ fn findings() -> Vec<Finding> {
         (FindingKind::Full { used_per_mille: 990 }, stores()),
         (FindingKind::Flapping { failures: 3 }, stores()),
         (FindingKind::Slow, stores()),
+        (FindingKind::Saturated, stores()),
         (FindingKind::LongEvicted, stores()),
         (FindingKind::Crowded, regions()),
         (FindingKind::ZonesIgnored, Vec::new()),

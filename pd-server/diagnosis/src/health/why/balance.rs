@@ -33,7 +33,7 @@ fn period(period: &scheduler::BalancePeriod, name: &str, as_of_ms: u64) -> Balan
     }
 }
 
-fn effect(LoadEffect { percent, percent_without, only_newest }: LoadEffect) -> BalanceEffect {
+fn effect(LoadEffect { kind, percent, percent_without, only_newest }: LoadEffect) -> BalanceEffect {
     let changes = only_newest.map_or("the".to_owned(), |count| format!("the last {}", grouped(count as u64)));
     let would = match percent_without.cmp(&percent) {
         std::cmp::Ordering::Greater => format!("and would have {} %", grouped(percent_without)),
@@ -41,8 +41,9 @@ fn effect(LoadEffect { percent, percent_without, only_newest }: LoadEffect) -> B
         std::cmp::Ordering::Less => format!("but would have only {} %", grouped(percent_without)),
     };
     let text = format!(
-        "the busiest store has {} % of its share of the load, {would} without {changes} changes for load",
-        grouped(percent)
+        "the busiest store has {} % of its share of the {}, {would} without {changes} changes for load",
+        grouped(percent),
+        super::load::work_text(kind)
     );
     BalanceEffect { percent, percent_without, text }
 }
@@ -54,11 +55,17 @@ mod tests {
     #[test]
     fn changes_that_did_not_help_are_not_praised() {
         let text = |percent_without, only_newest| {
-            effect(LoadEffect { percent: 106, percent_without, only_newest }).text
+            effect(LoadEffect {
+                kind: scheduler::WorkKind::Reads,
+                percent: 106,
+                percent_without,
+                only_newest,
+            })
+            .text
         };
         assert_eq!(
             text(163, None),
-            "the busiest store has 106 % of its share of the load, and would have 163 % without the changes for load"
+            "the busiest store has 106 % of its share of the reads, and would have 163 % without the changes for load"
         );
         assert!(text(106, None).contains("and would have the same without"));
         assert!(

@@ -4,9 +4,7 @@
 use api::{Reason, Why, WhyLoad};
 use input::key_text::{Table, is_row};
 use input::number_text::{bytes, grouped};
-use scheduler::{
-    Load, LoadKind, LoadLevel, LoadMeasure, LoadVerdict, Planner, RegionRef, RegionView, StoreId, Time,
-};
+use scheduler::{Load, LoadLevel, LoadVerdict, Planner, RegionRef, RegionView, StoreId, Time, WorkKind};
 
 use super::RegionFacts;
 use crate::health::reason::reason;
@@ -45,16 +43,17 @@ pub fn store_loads(planner: &Planner) -> impl Iterator<Item = (u64, WhyLoad)> + 
     planner.store_loads().map(|(store, read, written)| (store.0, to_api(rates(read, written))))
 }
 
-/// For example `42 % of its share of the reads (in bytes)`.
+pub(super) const fn work_text(kind: WorkKind) -> &'static str {
+    match kind {
+        WorkKind::Reads => "reads",
+        WorkKind::WriteQueries => "write queries",
+        WorkKind::Writes => "writes",
+    }
+}
+
+/// For example `42 % of its share of the reads`.
 pub fn level_text(level: &LoadLevel, whose: &str) -> String {
-    let kind = if level.kind == LoadKind::Read { "reads" } else { "writes" };
-    let measure = match level.measure {
-        LoadMeasure::Bytes => "bytes",
-        LoadMeasure::Keys => "keys",
-        LoadMeasure::Queries => "queries",
-        LoadMeasure::Cpu => "CPU time",
-    };
-    format!("{} % of {whose} share of the {kind} (in {measure})", level.percent)
+    format!("{} % of {whose} share of the {}", level.percent, work_text(level.kind))
 }
 
 fn levels_text(levels: &[LoadLevel], whose: &str) -> String {
@@ -66,8 +65,10 @@ pub(super) fn store_line(levels: &[LoadLevel], verdict: &LoadVerdict) -> Option<
     let (store, own) = (levels.first()?.store, Reason::default());
     let (action, line) = match verdict {
         LoadVerdict::Even => ("that is even, given the noise of its reports".to_owned(), own),
-        LoadVerdict::Watching => {
-            ("PD is checking whether that lasts, and which regions would even it out".to_owned(), own)
+        LoadVerdict::Idle => ("PD leaves that alone, because the stores are nearly idle".to_owned(), own),
+        LoadVerdict::Watching => ("that has not lasted long enough to be worth a move".to_owned(), own),
+        LoadVerdict::Confirming(store) => {
+            (format!("PD waits until store {store} reports the reads that it has just got"), own)
         }
         LoadVerdict::Moving => ("PD is moving leaders or replicas to even that out".to_owned(), own),
         LoadVerdict::NothingHelps => {

@@ -76,7 +76,7 @@ fn the_load_of_a_store_is_compared_with_its_share() {
     let mut report_reads = |now| {
         beat_all(&mut planner, &[1, 2, 3], now);
         for store in (1..=3).map(StoreId) {
-            let read = Traffic { bytes: if store.0 == 1 { 30 << 20 } else { 0 }, ..Traffic::default() };
+            let read = Traffic { bytes: if store.0 == 1 { 300 << 20 } else { 0 }, ..Traffic::default() };
             let regions = vec![(RegionId(7), read)];
             let traffic = StoreTraffic { store, interval_s: 10, read, regions, ..StoreTraffic::default() };
             planner.handle_store_traffic(now, &traffic).unwrap();
@@ -84,7 +84,7 @@ fn the_load_of_a_store_is_compared_with_its_share() {
         planner.tick(now);
     };
     [10_000, 20_000, 30_000].map(Time).into_iter().for_each(&mut report_reads);
-    let has = "store 1 has 300 % of its share of the reads (in bytes)";
+    let has = "store 1 has 300 % of its share of the reads";
     let why = store_why(&planner, Time(30_000), 1);
     assert_eq!(
         why.lines[0].text,

@@ -115,7 +115,7 @@ pub(in crate::config) fn table(scheduler: SchedulerName) -> Vec<Row> {
 fn balance_hot_region(defaults: &SchedulerSettings) -> Vec<Row> {
     const EXACT: &str = "PD compares the exact loads";
     const FORMULA_V1: &str = "only the formula v1 of tikv/pd uses it";
-    const HISTORY: &str = "PD averages a load over up to 3 min, and starts anew when it changes";
+    const HISTORY: &str = "PD judges a load by its last 5 min, and by how long it has lasted";
     let (rates, balance) = (&defaults.hot_rates_min, &defaults.hot_balance);
     let ratio = |per_mille: u64| per_mille as f64 / 1_000.0;
     let rate = |name, default: u64| row(name, default, accept::number);
@@ -152,7 +152,7 @@ fn balance_hot_region(defaults: &SchedulerSettings) -> Vec<Row> {
         row("enable-for-tiflash", balance.includes_tiflash.to_string(), accept::boolean_text)
             .sets(|s, v| s.hot_balance.includes_tiflash = v == "true"),
         row("rank-formula-version", "v2", accept::formula_version)
-            .ignored("PD ranks changes by how much more even they make two stores"),
+            .ignored("PD ranks changes by their gain less their cost"),
         row("forbid-rw-type", Value::Null, accept::load_kind).sets(|s, v| {
             s.hot_balance.left_out = match v.as_str() {
                 Some("read") => Some(LoadKind::Read),

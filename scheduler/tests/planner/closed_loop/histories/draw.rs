@@ -1,0 +1,316 @@
+//! Draws a cluster and its history from a seed. Nothing here depends on what the planner does, so the same
+//! history can be played with and without the balancing of load.
+
+use std::ops::Range;
+
+use scheduler::{ConstraintOp, Input, KeyRange, LabelRule, RegionLabel, RegionLabels, TargetRole};
+
+use super::super::layout::{FIRST_TABLE, Layout, table_key};
+use super::super::{set_rules, zone_rule};
+use crate::simulated::SimCpu;
+
+/// The workload changes between these seconds, and is steady afterwards.
+pub const CHANGES_S: Range<u64> = 120..900;
+const TABLES: usize = 8;
+
+/// Load that a Region gets for a while, in queries per second.
+pub struct Surge {
+    /// The index of the Region in the layout.
+    pub region: usize,
+    pub seconds: Range<u64>,
+    pub reads: f64,
+    pub writes: f64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Event {
+    /// All load is multiplied by this factor from now on.
+    Tide(f64),
+    Cpu(u64, SimCpu),
+    Join(usize),
+    Kill(u64),
+    Revive(u64),
+    Failover,
+}
+
+pub struct History {
+    pub layout: Layout,
+    /// Names the ingredients, for the message of a failure.
+    pub about: Vec<String>,
+    pub surges: Vec<Surge>,
+    pub events: Vec<(u64, Event)>,
+    /// The CPU of a usual store.
+    pub cpu: SimCpu,
+    /// The stores split Regions with more reads per second.
+    pub split_reads: f64,
+    /// The Regions that a label keeps in place.
+    pub pinned: Range<usize>,
+    /// A rule keeps all leaders in the first zone.
+    pub has_leading_zone: bool,
+    /// The stores are so far from their capacity that nothing is worth a copy.
+    pub is_idle: bool,
+    stores: Vec<u64>,
+    /// The queries per second of the mean store at the start.
+    reads: f64,
+    writes: f64,
+}
+
+type Ingredient = fn(&mut History);
+
+/// Each ingredient with its probability.
+const INGREDIENTS: [(f64, &str, Ingredient); 15] = [
+    (0.3, "tide", History::tide),
+    (0.3, "bursts", History::bursts),
+    (0.3, "sweep", History::sweep),
+    (0.4, "shift", History::shift),
+    (0.15, "hot row", History::hot_row),
+    (0.1, "pinned", History::pin),
+    (0.2, "saturated", History::saturate),
+    (0.2, "older CPUs", History::older_cpus),
+    (0.15, "other work", History::other_work),
+    (0.1, "missing CPU time", History::missing_cpu),
+    (0.5, "hibernation", |it| it.layout.cluster.hibernates = true),
+    (0.2, "splits", |it| it.split_reads = it.reads * it.between(0.05, 0.3)),
+    (0.15, "join", History::join),
+    (0.2, "restart", History::restart),
+    (0.2, "failover", |it| it.at_some_time(Event::Failover)),
+];
+
+impl History {
+    pub fn draw(seed: u64) -> History {
+        let mut history = History {
+            layout: Layout::new(seed, 1),
+            about: Vec::new(),
+            surges: Vec::new(),
+            events: Vec::new(),
+            cpu: SimCpu::default(),
+            split_reads: f64::INFINITY,
+            pinned: 0..0,
+            has_leading_zone: false,
+            is_idle: false,
+            stores: Vec::new(),
+            reads: 0.0,
+            writes: 0.0,
+        };
+        history.draw_cluster();
+        history.draw_load();
+        for (probability, name, add) in INGREDIENTS {
+            if history.has(probability, name) {
+                add(&mut history);
+            }
+        }
+        history
+    }
+
+    fn draw_cluster(&mut self) {
+        let count = if self.has(0.7, "zones") {
+            let count = 3 * self.between(2.0, 7.0) as usize;
+            self.stores = self.layout.stores_in_zones(count);
+            self.has_leading_zone = self.has(0.15, "leaders in one zone");
+            count
+        } else {
+            let count = self.between(4.0, 16.0) as usize;
+            self.stores = self.layout.stores(count);
+            count
+        };
+        let regions = (count as f64 * self.between(20.0, 50.0)) as usize;
+        self.layout.tables(TABLES, regions / TABLES);
+        let size_mib = self.between(64.0, 300.0) as u64;
+        self.layout.regions.iter_mut().for_each(|region| region.size_mib = size_mib);
+        self.layout.cluster.wander = self.between(0.05, 0.3);
+        self.about.push(format!("{count} stores, {regions} Regions of {size_mib} MiB"));
+    }
+
+    /// The steady load, and the first placement.
+    fn draw_load(&mut self) {
+        self.is_idle = self.has(0.08, "idle");
+        self.reads = if self.is_idle { self.between(10.0, 60.0) } else { self.between(8_000.0, 60_000.0) };
+        self.writes = self.reads * self.between(0.03, 0.3);
+        let leaders: Vec<u64> =
+            self.stores.iter().copied().step_by(if self.has_leading_zone { 3 } else { 1 }).collect();
+        let (reads, writes) = (self.reads * leaders.len() as f64, self.writes * self.stores.len() as f64);
+
+        let count = self.layout.regions.len();
+        if self.has(0.5, "Zipf") {
+            self.layout.zipf(reads as u64, self.reads as u64 / 5, |region| &mut region.reads);
+            self.layout.zipf(writes as u64, self.writes as u64 / 2, |region| &mut region.writes);
+        } else {
+            let warm = (count as f64 * self.between(0.2, 1.0)) as usize;
+            let regions = self.layout.chance.draw(0..count, warm);
+            self.layout.warm(regions, reads as u64 / warm as u64, writes as u64 / warm as u64);
+        }
+        let by_load = self.has(0.6, "even at first");
+        self.layout.deal_with(0..count, &self.stores, &leaders, by_load);
+        self.layout.has_follower_reads = !self.has_leading_zone && self.has(0.08, "follower reads");
+        if self.has_leading_zone {
+            let leader = zone_rule("default", TargetRole::Leader, 1, ConstraintOp::In, "z0");
+            let others = zone_rule("others", TargetRole::Follower, 2, ConstraintOp::NotIn, "z0");
+            set_rules(&mut self.layout.cluster, &[leader, others]);
+        }
+
+        self.cpu = SimCpu {
+            cores: if self.is_idle { 8.0 } else { self.cores() * self.between(1.4, 4.0) },
+            is_reported_by_region: !self.has(0.3, "no CPU time of Regions"),
+            cold_ms: if self.has(0.3, "cold caches") { self.between(5_000.0, 60_000.0) as u64 } else { 0 },
+            ..SimCpu::default()
+        };
+        self.stores.iter().for_each(|store| self.layout.cluster.store(*store).cpu = self.cpu);
+    }
+
+    /// All load rises or falls alike, in ramps and steps.
+    fn tide(&mut self) {
+        let (mut at, mut level) = (self.second(), 1.0);
+        while at < CHANGES_S.end {
+            let (next, steps) = (self.between(0.3, 2.5), self.between(1.0, 30.0) as u64);
+            let ramp =
+                (1..=steps).map(|nth| (at + 10 * nth, level + (next - level) * nth as f64 / steps as f64));
+            self.events
+                .extend(ramp.filter(|(at, _)| *at < CHANGES_S.end).map(|(at, it)| (at, Event::Tide(it))));
+            (at, level) = (at + 10 * steps + self.between(20.0, 300.0) as u64, next);
+        }
+    }
+
+    /// Again and again, a few other Regions get much load for a while.
+    fn bursts(&mut self) {
+        let (length, count) = (self.between(10.0, 400.0), self.between(1.0, 12.0) as usize);
+        let (reads, writes) = self.job();
+        self.about.push(format!("of {length:.0} s"));
+        let mut at = self.second();
+        while at < CHANGES_S.end {
+            let seconds = at..CHANGES_S.end.min(at + (length * self.between(0.7, 1.4)) as u64);
+            for region in self.layout.chance.draw(0..self.layout.regions.len(), count) {
+                self.surges.push(Surge { region, seconds: seconds.clone(), reads, writes });
+            }
+            at += (length * self.between(1.0, 3.0)) as u64;
+        }
+    }
+
+    /// Workers go through some tables Region by Region, and then start again.
+    fn sweep(&mut self) {
+        let (length, workers) = (self.between(1.0, 200.0), self.between(1.0, 9.0) as usize);
+        let (reads, writes) = self.job();
+        self.about.push(format!("of {length:.0} s for each Region"));
+        let regions = self.layout.regions.len() / TABLES * self.between(1.0, 4.0) as usize;
+        let start = self.second() as f64;
+        for nth in 0.. {
+            let at = (start + length * nth as f64 / workers as f64) as u64;
+            if at >= CHANGES_S.end {
+                break;
+            }
+            let seconds = at..CHANGES_S.end.min(at + length.ceil() as u64);
+            self.surges.push(Surge { region: nth % regions, seconds, reads, writes });
+        }
+    }
+
+    /// Some Regions of one or two stores get more load for good.
+    fn shift(&mut self) {
+        let leaders = self.layout.chance.draw(0..self.layout.regions.len(), 2);
+        let stores = leaders.iter().take(self.between(1.0, 3.0) as usize);
+        let stores: Vec<u64> = stores.map(|at| self.layout.regions[*at].on[0]).collect();
+        let led =
+            (0..self.layout.regions.len()).filter(|at| stores.contains(&self.layout.regions[*at].on[0]));
+        let (led, count) = (led.collect::<Vec<_>>(), self.between(4.0, 30.0) as usize);
+        let regions = self.layout.chance.draw(led, count);
+
+        let (reads, writes) = self.job();
+        let part = self.between(2.0, 8.0) * stores.len() as f64 / regions.len() as f64;
+        let (reads, writes, seconds) = (reads * part, writes * part, self.second()..u64::MAX);
+        let surge = |region| Surge { region, seconds: seconds.clone(), reads, writes };
+        self.surges.extend(regions.into_iter().map(surge));
+    }
+
+    /// One Region gets about as much load as a whole store, for good.
+    fn hot_row(&mut self) {
+        let region = self.layout.chance.below(self.layout.regions.len() as u64) as usize;
+        let (size, seconds) = (self.between(0.5, 3.0), self.second()..u64::MAX);
+        let (reads, writes) =
+            if self.has(0.7, "read") { (self.reads * size, 0.0) } else { (0.0, self.writes * 3.0 * size) };
+        self.surges.push(Surge { region, seconds, reads, writes });
+    }
+
+    /// A label keeps the second table in place, and a few of its Regions are busy.
+    fn pin(&mut self) {
+        let per_table = self.layout.regions.len() / TABLES;
+        self.pinned = per_table..2 * per_table;
+        let (reads, writes) = self.job();
+        for region in self.layout.chance.draw(self.pinned.clone(), 5) {
+            self.surges.push(Surge { region, seconds: 0..u64::MAX, reads, writes });
+        }
+        let [start_key, end_key] = [1, 2].map(|nth| table_key(FIRST_TABLE + nth, None));
+        let labels = vec![RegionLabel { key: "schedule".to_owned(), value: "deny".to_owned() }];
+        let ranges = vec![KeyRange { start_key, end_key }];
+        let rule = LabelRule { id: "pinned".to_owned(), labels, ranges, ..LabelRule::default() };
+        self.layout.cluster.send(Input::Labels(RegionLabels::new(vec![rule]).unwrap()));
+    }
+
+    /// The first store can no longer serve its share.
+    fn saturate(&mut self) {
+        let cores = if self.is_idle { self.cpu.cores } else { self.cores() * self.between(0.4, 0.95) };
+        self.at_some_time(Event::Cpu(1, SimCpu { cores, ..self.cpu }));
+    }
+
+    /// Some stores need more time for each query, and have as many more cores.
+    fn older_cpus(&mut self) {
+        let slowness = self.between(1.2, 1.8);
+        for store in self.stores.iter().skip(1).step_by(4) {
+            self.layout.cluster.store(*store).cpu =
+                SimCpu { slowness, cores: self.cpu.cores * slowness, ..self.cpu };
+        }
+    }
+
+    /// The third store uses CPU time for no Region, for a while or for good.
+    fn other_work(&mut self) {
+        let (at, other_cores) = (self.second(), self.cores() * self.between(0.1, 0.8));
+        self.events.push((at, Event::Cpu(3, SimCpu { other_cores, ..self.cpu })));
+        let end = at + self.between(20.0, 2_000.0) as u64;
+        self.events.extend(CHANGES_S.contains(&end).then_some((end, Event::Cpu(3, self.cpu))));
+    }
+
+    fn missing_cpu(&mut self) {
+        self.layout.cluster.store(4).cpu.is_reported = false;
+    }
+
+    fn join(&mut self) {
+        let count = self.between(1.0, 4.0) as usize;
+        let has_zones = !self.layout.cluster.planner.config().location_labels.is_empty();
+        self.at_some_time(Event::Join(if has_zones { 3 } else { count }));
+    }
+
+    fn restart(&mut self) {
+        let (store, at) = (1 + self.layout.chance.below(self.stores.len() as u64), self.second());
+        let back = CHANGES_S.end.min(at + self.between(15.0, 200.0) as u64);
+        self.events.extend([(at, Event::Kill(store)), (back, Event::Revive(store))]);
+    }
+
+    /// The reads and writes with which a job loads one Region: either or both.
+    fn job(&mut self) -> (f64, f64) {
+        let reads = self.reads * self.between(0.05, 0.4);
+        let writes = self.writes * 3.0 * self.between(0.05, 0.4);
+        [(reads, 0.0), (0.0, writes), (reads, writes)][self.layout.chance.below(3) as usize]
+    }
+
+    /// The cores that the mean store needs at the start.
+    fn cores(&self) -> f64 {
+        self.reads * self.layout.regions[0].query_cpu_us as f64 / 1e6
+    }
+
+    fn at_some_time(&mut self, event: Event) {
+        let at = self.second();
+        self.events.push((at, event));
+    }
+
+    fn second(&mut self) -> u64 {
+        CHANGES_S.start + self.layout.chance.below(CHANGES_S.end - CHANGES_S.start - 60)
+    }
+
+    /// A number in this range. Each order of magnitude is equally likely.
+    fn between(&mut self, least: f64, most: f64) -> f64 {
+        least * (most / least).powf(self.layout.chance.part())
+    }
+
+    fn has(&mut self, probability: f64, name: &str) -> bool {
+        let has = self.layout.chance.part() < probability;
+        self.about.extend(has.then(|| name.to_owned()));
+        has
+    }
+}

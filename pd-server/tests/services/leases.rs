@@ -70,7 +70,9 @@ async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
     assert_eq!(time.ttl, -1, "the lease lives on without its first keys");
     let mut kv = KvClient::new(after);
     let last_key = RangeRequest { key: "/l/15999".into(), ..Default::default() };
-    let deleted = async { while kv.range(last_key.clone()).await.unwrap().into_inner().count > 0 {} };
+    // On a busy machine, the deletions stall the member, and it rejects reads meanwhile.
+    let deleted =
+        async { while !kv.range(last_key.clone()).await.is_ok_and(|it| it.get_ref().count == 0) {} };
     timeout(TIMEOUT, deleted).await.expect("the remaining keys are deleted");
 }
 

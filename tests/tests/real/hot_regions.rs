@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use testkit::cluster::http;
-use testkit::real::Scenario;
+use testkit::real::{Scenario, Sql};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -68,6 +68,7 @@ async fn a_fourth_store_serves_its_share_of_skewed_reads_within_five_minutes() -
     let sql = scenario.sql();
     sql.create_table("hot", 600 * REGIONS).await?;
     sql.split_table("hot", 6 * REGIONS).await?;
+    widen(sql).await?;
     scenario.settled(3).await?;
     scenario.pd.run("store limit all 15").await?;
     let mut readers: JoinSet<Result<()>> = JoinSet::new();
@@ -106,6 +107,12 @@ async fn a_fourth_store_serves_its_share_of_skewed_reads_within_five_minutes() -
     scenario.finish().await
 }
 
+/// Gives the rows that are read 5 MB in all, because PD leaves stores with only a trickle of reads alone.
+async fn widen(sql: Sql) -> Result<()> {
+    sql.run("ALTER TABLE hot ADD COLUMN filling BLOB").await?;
+    sql.run(&format!("UPDATE hot SET filling = REPEAT('x', 4096) WHERE id < {}", 100_000 * REGIONS)).await
+}
+
 /// The number of coprocessor requests that each TiKV has served, by its own metrics.
 async fn scans(scenario: &Scenario) -> Result<Vec<u64>> {
     let mut counts = Vec::new();
@@ -130,6 +137,7 @@ async fn spread() -> Result<(Scenario, JoinSet<Result<()>>)> {
     scenario.pd.run("scheduler remove balance-leader-scheduler").await?;
     sql.create_table("hot", 100 * REGIONS).await?;
     sql.split_table("hot", REGIONS).await?;
+    widen(sql).await?;
     for region in sql.regions_of("hot").await? {
         scenario.transfer_leader(region, first).await?;
     }

@@ -166,7 +166,19 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
     // A plan that reached the limit is part of a larger one, and so is the next plan. Their moves lead
     // towards the targets, so they are worth it.
     let is_part = continues || moves.len() >= PLAN_MOVES_MAX;
-    (if is_part || is_worth(&changes, moved_kib) { moves } else { Vec::new() }, is_full)
+    if is_part {
+        return (moves, is_full);
+    }
+    if !is_worth(&changes, moved_kib) {
+        return (Vec::new(), is_full);
+    }
+
+    // Moves for load keep shifting sizes a little, so a copy between two busy stores that are both within
+    // their band would gain nothing for long.
+    let is_content = |bin: &&Bin| beyond_band(bin.before, bin.target) == 0 && cluster.is_pressed(bin.store);
+    let content: BTreeSet<StoreId> = bins.all().iter().filter(is_content).map(|bin| bin.store).collect();
+    moves.retain(|planned| !(content.contains(&planned.from) && content.contains(&planned.to)));
+    (moves, is_full)
 }
 
 /// True when the replica to move is the leader of its Region.

@@ -212,7 +212,9 @@ impl Cluster {
 
     pub fn configure(&mut self, config: Config) {
         self.stores.set_location_labels(&config.location_labels);
-        self.heat.configure(&config.scheduler_settings);
+        if self.heat.configure(&config.scheduler_settings) {
+            self.shares = Default::default();
+        }
         self.index.list_witnesses(config.enable_witness);
         self.pauses.retain_ranges(|name| config.scheduler_settings.scatter_ranges.contains_key(name));
         self.config = config;

@@ -21,11 +21,11 @@ const GAP_MIN: f64 = 0.01;
 /// transfer of reads. Idler ones are left to the balances of leaders and sizes.
 const READ_TRANSFER_MEAN_MIN: f64 = 0.5;
 const MEAN_MIN: f64 = 0.95;
-/// A Region that is all the load of its store may have this part more than it has reported. Without the
-/// margin, it would move on and on.
+/// A Region may have this part more load than it has reported. The margin counts fully for a copy, which is
+/// hard to take back, and for a Region that is all the load of its store, which would move on and on.
 const LOAD_DOUBT: f64 = 0.3;
-/// From this level on, a store that is limited by its capacity is close to it. It is then taken to have this
-/// much more load than it can report, and to keep it.
+/// A store with a known capacity is close to it from this level on. It cannot report the reads that it fails
+/// to serve, so the planner adds the second number to its level, and takes that overload as lasting.
 const OVERLOADED: f64 = 1.1;
 const HIDDEN: f64 = 0.5;
 /// A load is expected to last as long as it has lasted, but at most for this many seconds.
@@ -38,7 +38,7 @@ const COLD_S: f64 = 10.0;
 /// in thousands.
 const TRANSFER_S: f64 = 0.12;
 const COPY_S: f64 = 3.0;
-/// A copy needs a store's whole capacity for a second for each of these many KiB.
+/// A copy of this many KiB costs one second of a store's capacity.
 const COPY_KIB_PER_S: f64 = 800.0 * 1024.0;
 
 /// Other balances keep from a move already if the opposite one would gain this part of its cost, because
@@ -111,7 +111,8 @@ impl HotBalance {
 impl Level<'_> {
     /// How much an imbalance of this store counts, from 0 to 1.
     pub fn pressure(&self) -> f64 {
-        ((self.record.fair * self.now.max(1.0) - IDLE_WORK) / (PRESSING_WORK - IDLE_WORK)).clamp(0.0, 1.0)
+        ((self.record.full_fair * self.now.max(1.0) - IDLE_WORK) / (PRESSING_WORK - IDLE_WORK))
+            .clamp(0.0, 1.0)
     }
 }
 
@@ -137,6 +138,10 @@ impl Cluster {
                 present(&pairs).filter_map(|(kind, pair)| self.gain(wanted, kind, pair, span, now)).collect();
             let Some(main) = gains.iter().max_by(|a, b| a.per_s.total_cmp(&b.per_s)) else { break };
             if gains.iter().map(|gain| gain.per_s).sum::<f64>() <= 0.0 {
+                // No span shows a wider gap than the shortest.
+                if span == 0 {
+                    break;
+                }
                 continue;
             }
 
@@ -176,7 +181,8 @@ impl Cluster {
 
         let settings = &self.config.scheduler_settings.hot_balance;
         let low = (low + taker.part(work)) * settings.target_factor() - taker.part(work);
-        let doubt = LOAD_DOUBT * giver.part(work) * (giver.part(work) / giver.now).clamp(0.0, 1.0);
+        let weight = if wanted.copy_kib.is_some() { 1.0 } else { giver.part(work) / giver.now };
+        let doubt = LOAD_DOUBT * giver.part(work) * weight.clamp(0.0, 1.0);
         let noise = f64::midpoint(giver.record.noise, taker.record.noise);
         let per_s = gain_per_s(giver, taker, work, high - low - GAP_MIN - noise - doubt);
 
@@ -231,6 +237,11 @@ impl Cluster {
         let pairs = self.pairs(wanted, |_| Measures::default());
         self.balances_load()
             && pairs.iter().flatten().any(|(giver, taker)| giver.pressure() + taker.pressure() > 0.0)
+    }
+
+    /// True if the store has so much work that the balance of load looks after it.
+    pub fn is_pressed(&self, store: StoreId) -> bool {
+        self.balances_load() && self.standing(store).iter().flatten().any(|level| level.pressure() > 0.0)
     }
 
     /// True if the balance of load decides where load belongs. A pause does not end that, because the other

@@ -69,6 +69,8 @@ pub(crate) struct Record {
     pub fair: f64,
     /// That is less than its weight would give it, because of its capacity.
     pub is_limited: bool,
+    /// The same work in all measures, because a store is not idle for priorities that leave its load out.
+    pub full_fair: f64,
     /// The work of the mean Region of these stores.
     pub mean_region: f64,
     /// The usual step of the level between two periods, and its mean over a longer time.
@@ -197,8 +199,9 @@ impl Cluster {
                 };
                 groups.entry(peers).or_default().push(member);
             }
+            let full_ratio = self.heat.full_work_ratio(kind);
             for (peers, members) in groups {
-                self.compare(kind, peers, members, &mut shares, now);
+                self.compare(kind, full_ratio, peers, members, &mut shares, now);
             }
         }
         self.shares = shares;
@@ -208,6 +211,7 @@ impl Cluster {
     fn compare(
         &self,
         kind: WorkKind,
+        full_ratio: f64,
         peers: Peers,
         mut members: Vec<Member<'_>>,
         into: &mut Shares,
@@ -237,16 +241,17 @@ impl Cluster {
                 *work = if per_work > 0.0 { *work * per_work / weight } else { 1.0 };
             }
             let known = self.shares.get(store).and_then(|share| share.levels[kind as usize].as_ref());
-            let (known, step) =
-                (known.filter(|_| periods == PERIODS), Gauge::usual_step(&history[..periods]));
-            let mean_noise =
-                known.map_or(step, |known| known.mean_noise + (step - known.mean_noise) * NOISE_PART);
+            let step = Gauge::usual_step(&history[..periods]);
+            let old_noise = known.filter(|_| periods == PERIODS).map_or(step, |known| known.mean_noise);
+            let mean_noise = old_noise + (step - old_noise) * NOISE_PART;
+            let fair = total * weight / sums[0].1;
             let mut level = Record {
                 noise: step.max(mean_noise).max(tide * TIDE_NOISE),
                 mean_noise,
                 peers,
-                fair: total * weight / sums[0].1,
+                fair,
                 is_limited,
+                full_fair: fair * full_ratio,
                 mean_region: total / regions.max(1) as f64,
                 level: 1.0,
                 means: Default::default(),
@@ -285,9 +290,10 @@ impl Cluster {
         })
     }
 
-    /// True if the store's share of the reads is lowered to fit its capacity.
+    /// True if the store's share of the reads is lowered to fit a capacity that its reports have confirmed.
     pub fn is_saturated(&self, store: StoreId) -> bool {
         self.balances_load()
+            && self.heat.gauge(store).is_some_and(|gauge| gauge.saturation.is_confirmed())
             && self.standing(store)[WorkKind::Reads as usize].is_some_and(|level| level.record.is_limited)
     }
 
@@ -338,7 +344,8 @@ fn limit_weights(members: &mut [Member<'_>], total: f64) {
     for _ in 0..4 {
         let weights: f64 = members.iter().map(|member| member.weight).sum();
         for member in members.iter_mut() {
-            let most = member.gauge.capacity().map(|capacity| capacity * CAPACITY_PART * weights / total);
+            let most =
+                member.gauge.saturation.limit().map(|capacity| capacity * CAPACITY_PART * weights / total);
             if let Some(most) = most.filter(|most| *most < member.weight) {
                 (member.weight, member.is_limited) = (most, true);
             }

@@ -15,6 +15,8 @@ pub struct LoadLevel {
     pub store: StoreId,
     pub kind: WorkKind,
     pub percent: u64,
+    /// The share is lowered, because the store did not serve more reads when it got more.
+    pub is_limited: bool,
 }
 
 /// What the balance of load does about a store.
@@ -24,7 +26,7 @@ pub enum LoadVerdict {
     Even,
     /// The store is uneven, but so far from any capacity that this does not matter.
     Idle,
-    /// The store is uneven, but that has not lasted long enough to pay for a move.
+    /// The store is uneven, but not clearly or long enough to pay for a further move.
     Watching,
     /// The next change waits until this store reports the reads that it got.
     Confirming(StoreId),
@@ -40,7 +42,7 @@ pub enum LoadVerdict {
 
 /// The reads and the writes of a store after its running operators, where they count.
 pub(crate) fn store_levels(cluster: &Cluster, store: StoreId) -> Vec<LoadLevel> {
-    standing_out(store, cluster.levels(store, Measures::default()).collect(), 1.0)
+    standing_out(cluster, store, cluster.levels(store, Measures::default()).collect(), 1.0)
 }
 
 /// Why the balance of load sees no reason to act on a store.
@@ -59,7 +61,7 @@ pub(crate) fn calm_verdict(cluster: &Cluster, store: StoreId) -> LoadVerdict {
 pub(super) fn region_levels(cluster: &Cluster, slot: Slot, store: StoreId) -> Vec<LoadLevel> {
     let (work, standing) = (cluster.heat.work(cluster.region_load(slot, store)), cluster.standing(store));
     let part = |kind| Some((kind, standing[kind as usize]?.part(work[kind]))).filter(|(_, part)| *part > 0.0);
-    standing_out(store, WorkKind::ALL.into_iter().filter_map(part).collect(), 0.0)
+    standing_out(cluster, store, WorkKind::ALL.into_iter().filter_map(part).collect(), 0.0)
 }
 
 /// True if the stores would be more even with another leader, or with one of the Region's replicas on another
@@ -82,12 +84,18 @@ pub(super) fn is_worth_moving(cluster: &Cluster, slot: Slot, now: Time) -> bool 
 }
 
 /// For each kind of load, the level that is furthest from the usual one.
-fn standing_out(store: StoreId, levels: Vec<(WorkKind, f64)>, usual: f64) -> Vec<LoadLevel> {
+fn standing_out(
+    cluster: &Cluster,
+    store: StoreId,
+    levels: Vec<(WorkKind, f64)>,
+    usual: f64,
+) -> Vec<LoadLevel> {
     let furthest = |load_kind| {
         let of_kind = levels.iter().filter(|(kind, _)| kind.load_kind() == load_kind);
         let (kind, level) =
             of_kind.max_by_key(|(_, level)| ((level - usual).abs() * 100.0).round() as u64)?;
-        Some(LoadLevel { store, kind: *kind, percent: (level * 100.0).round() as u64 })
+        let is_limited = cluster.standing(store)[*kind as usize].is_some_and(|it| it.record.is_limited);
+        Some(LoadLevel { store, kind: *kind, percent: (level * 100.0).round() as u64, is_limited })
     };
     [LoadKind::Read, LoadKind::Write].into_iter().filter_map(furthest).collect()
 }

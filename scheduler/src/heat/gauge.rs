@@ -11,32 +11,13 @@ use smallvec::SmallVec;
 
 use super::measures::Work;
 use super::measures::WorkKind::Reads;
+use super::saturation::{Sample, Saturation};
 use crate::model::Time;
 
 /// The history has this many periods of this many seconds, which is the time between two heartbeats of TiKV.
 pub(crate) const PERIODS: usize = 30;
 pub(crate) const PERIOD_S: u64 = 10;
 pub(crate) const HISTORY_S: f64 = (PERIODS as u64 * PERIOD_S) as f64;
-/// The reads that a store got are compared with its reports for this many periods.
-const FILLING_PERIODS: usize = 18;
-/// They must be missing for this many, because noise seldom hides them for so long.
-const MISSING_PERIODS: usize = 5;
-/// At least this many periods tell how noisy the reports are.
-const NOISE_PERIODS_MIN: usize = 8;
-/// A store is at its capacity if its reports have risen by less than this part of the reads that it got.
-const RISE_PART_MIN: f64 = 0.4;
-/// What is missing must exceed this many times the usual step between two periods, and this part of its
-/// reads.
-const MISSING_STEPS_MIN: f64 = 4.5;
-const MISSING_PART_MIN: f64 = 0.08;
-/// Its reads may fall by this part meanwhile, because cold caches and snapshots take capacity away.
-const FALL_PART_MAX: f64 = 0.15;
-/// Periods with this part of the present reads tell how noisy those are.
-const SIMILAR_PART: f64 = 0.6;
-/// A store at its capacity reports within this part of it. A store that reports more has outgrown it.
-const CAPACITY_BAND: f64 = 0.1;
-/// A capacity is remembered for this time in ms after the store has last been at it.
-const CAPACITY_MS: u64 = 30 * 60_000;
 /// Below this work, a store is far from any capacity.
 pub(crate) const IDLE_WORK: f64 = 0.005;
 
@@ -51,8 +32,9 @@ pub(crate) struct Gauge {
     open: Period,
     open_s: u64,
     reported: Time,
-    /// The reads beyond which the store's reports did not rise, and until when that counts.
-    capacity: Option<(f64, Time)>,
+    /// The reads of Regions whose load has ended in the next period.
+    ended: f64,
+    pub saturation: Saturation,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -60,8 +42,6 @@ struct Period {
     work: Work,
     /// The mean of [`Gauge::moved`] during the period.
     moved: Work,
-    /// The reads of Regions whose load has ended in it.
-    ended: f64,
 }
 
 impl Gauge {
@@ -74,21 +54,9 @@ impl Gauge {
         self.moved
     }
 
-    pub fn capacity(&self) -> Option<f64> {
-        self.capacity.map(|(reads, _)| reads)
-    }
-
     /// The reads that the store has got lately, and how much its reports have risen in that time.
     pub fn filling(&self) -> (f64, f64) {
-        let periods = self.periods.iter().take(FILLING_PERIODS);
-        let least = |of: fn(&Period) -> Work| periods.clone().map(|it| of(it)[Reads]).reduce(f64::min);
-        let got = least(|it| it.moved).map_or(0.0, |least| self.moved[Reads] - least);
-        let rise = self
-            .periods
-            .front()
-            .zip(least(|it| it.work))
-            .map_or(0.0, |(last, least)| last.work[Reads] - least);
-        (got.max(0.0), rise)
+        self.saturation.filling(self.moved[Reads])
     }
 
     /// The difference between two periods in a row that a third of them exceed. A single change of the load
@@ -103,6 +71,7 @@ impl Gauge {
     /// A store without replicas has had no work, which needs no reports.
     pub fn set_empty(&mut self, now: Time) {
         self.periods.resize(PERIODS, Period { moved: self.moved, ..Period::default() });
+        self.saturation.add(Sample { moved: self.moved[Reads], ..Sample::default() }, now);
         self.reported = now;
     }
 
@@ -112,9 +81,10 @@ impl Gauge {
         if silent_s > seconds.saturating_add(PERIOD_S) || self.periods.is_empty() && self.open_s == 0 {
             (self.open, self.open_s) = (Period::default(), 0);
             self.periods.clear();
+            self.saturation.forget_samples();
         }
         self.open.work += work * seconds as f64;
-        self.open.ended += ended;
+        self.ended += ended;
         self.open_s = self.open_s.saturating_add(seconds);
 
         // Stores count whole seconds, so the usual report may be a second short. A longer one is no
@@ -122,10 +92,13 @@ impl Gauge {
         if self.open_s.saturating_add(1) >= PERIOD_S {
             let (open, mean) =
                 (std::mem::take(&mut self.open), 1.0 / std::mem::take(&mut self.open_s) as f64);
-            let period = Period { work: open.work * mean, moved: self.moved + open.moved * mean, ..open };
+            let mut period = Period { work: open.work * mean, moved: self.moved + open.moved * mean };
+            let ended = std::mem::take(&mut self.ended);
+            self.saturation
+                .add(Sample { served: period.work[Reads], moved: period.moved[Reads], ended }, now);
+            period.work.0[Reads as usize] = self.saturation.undisturbed().unwrap_or(period.work[Reads]);
             self.periods.truncate(PERIODS - 1);
             self.periods.push_front(period);
-            self.check_capacity(period.work[Reads], now);
         }
     }
 
@@ -138,49 +111,6 @@ impl Gauge {
     /// The next report shows the present writes, not their mean since the last one.
     pub fn forget_written_changes(&mut self) {
         self.open.moved = Work::from_fn(|at| if at == Reads as usize { self.open.moved.0[at] } else { 0.0 });
-    }
-
-    fn check_capacity(&mut self, reads: f64, now: Time) {
-        let until = now.after_ms(CAPACITY_MS);
-        self.capacity = match self.capacity.filter(|(_, until)| now < *until) {
-            Some((capacity, _)) if reads > capacity * (1.0 + CAPACITY_BAND) => None,
-            Some((capacity, _)) if reads > capacity * (1.0 - CAPACITY_BAND / 2.0) => Some((capacity, until)),
-            known => known.or_else(|| Some((self.plateau()?, until))),
-        };
-    }
-
-    /// The reads at which the reports have stayed although the store got more. A store counts only the reads
-    /// that it serves, so it looks idle when it cannot keep up.
-    fn plateau(&self) -> Option<f64> {
-        let recent = self.periods.iter().take(MISSING_PERIODS);
-        let mut shown = recent.clone().map(|period| period.moved[Reads]).reduce(f64::min)?;
-        let lowest = recent.map(|period| period.work[Reads]).reduce(f64::min)?;
-        let (mut highest, mut rise) = (0.0_f64, 0.0_f64);
-        for period in self.periods.iter().take(FILLING_PERIODS) {
-            highest = highest.max(period.work[Reads]);
-            rise = rise.max(highest - period.work[Reads]);
-            if lowest < (highest * (1.0 - FALL_PART_MAX)).max(IDLE_WORK) {
-                return None;
-            }
-            let got = shown - period.moved[Reads];
-            let noise = || self.noise_at(lowest).map(|noise| noise * MISSING_STEPS_MIN);
-            if rise < got * RISE_PART_MIN
-                && got - rise > highest * MISSING_PART_MIN
-                && noise().is_some_and(|noise| got - rise > noise)
-            {
-                return Some(highest);
-            }
-            shown -= period.ended;
-        }
-        None
-    }
-
-    /// The usual step of the reads at about this level. None if the store has not been there for long enough,
-    /// because less load has less noise.
-    fn noise_at(&self, reads: f64) -> Option<f64> {
-        let similar = self.periods.iter().take_while(|period| period.work[Reads] >= reads * SIMILAR_PART);
-        let history: Vec<f64> = self.history().zip(similar).map(|(work, _)| work[Reads]).collect();
-        (history.len() >= NOISE_PERIODS_MIN).then(|| Gauge::usual_step(&history))
     }
 }
 
@@ -213,20 +143,10 @@ mod tests {
     }
 
     #[test]
-    fn a_store_whose_reports_do_not_rise_is_at_its_capacity_until_they_do() {
-        let capacity = |reports: &[f64]| gauge_after(reports).capacity();
-        assert_eq!((capacity(&[0.5; 4]), capacity(&[0.5; 6])), (None, Some(0.5)));
-        assert_eq!(capacity(&[0.5, 0.5, 0.5, 0.5, 0.5, 0.5, 0.4]), Some(0.5));
-        assert_eq!(capacity(&[0.5, 0.5, 0.5, 0.5, 0.5, 0.5, 0.6]), None);
-        assert_eq!(capacity(&[0.6, 0.75, 0.5, 0.5, 0.5, 0.5, 0.5, 0.5]), None, "the load has come and gone");
-        assert_eq!(capacity(&[0.4, 0.3, 0.3, 0.3, 0.3, 0.3, 0.3]), None, "all load has fallen");
-    }
-
-    #[test]
     fn one_long_report_does_not_show_a_capacity() {
         let mut gauge = gauge_after(&[]);
         gauge.report(all(0.5), 0.0, 120, Time(180_000));
-        assert_eq!((gauge.history().len(), gauge.capacity()), (7, None));
+        assert_eq!((gauge.history().len(), gauge.saturation.limit()), (7, None));
     }
 
     #[test]

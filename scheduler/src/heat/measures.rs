@@ -52,7 +52,7 @@ impl WorkKind {
 }
 
 /// The work for one unit of each measure.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Prices(Measures);
 
 impl Prices {

@@ -9,6 +9,7 @@ mod footprint;
 mod gauge;
 mod hottest;
 mod measures;
+mod saturation;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -141,10 +142,24 @@ impl StoreHeat {
 }
 
 impl Heat {
-    /// The settings apply from the next report of a store on.
-    pub fn configure(&mut self, settings: &SchedulerSettings) {
-        (self.rates_min, self.prices) = (settings.hot_rates_min, Prices::new(&settings.hot_balance));
-        self.least_stays_for = 0;
+    /// The settings apply from the next report of a store on. Returns true if they change the unit of work,
+    /// so that earlier work can no longer be compared.
+    pub fn configure(&mut self, settings: &SchedulerSettings) -> bool {
+        (self.rates_min, self.least_stays_for) = (settings.hot_rates_min, 0);
+        let prices = Prices::new(&settings.hot_balance);
+        let has_changed = std::mem::replace(&mut self.prices, prices) != prices;
+        if has_changed {
+            self.stores.iter_mut().for_each(|(_, heat)| heat.gauge = Gauge::default());
+        }
+        has_changed
+    }
+
+    /// The cluster's work in all measures, divided by its work in those that the priorities name.
+    pub fn full_work_ratio(&self, kind: WorkKind) -> f64 {
+        let loads = self.stores.values().filter_map(|heat| heat.load);
+        let load = loads.fold(Measures::default(), |sum, load| sum + load);
+        let (full, named) = (Prices::new(&HotBalance::default()).work(load)[kind], self.work(load)[kind]);
+        if named > 0.0 { full / named } else { 1.0 }
     }
 
     pub fn now(&self) -> Time {

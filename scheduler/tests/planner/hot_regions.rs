@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use crate::simulated::{SimCluster, SimLoad, key};
 use scheduler::{
     Cause, Config, HotBalance, Input, KeyRange, LabelConstraint, LabelRule, LoadKind, LoadMeasure,
-    OperatorChange, OperatorKind, PlacementRule, PlacementRules, Rate, Refusal, RegionId, RegionLabel,
-    RegionLabels, SchedulerName, SchedulerSettings, StoreId, StoreLimit, StoreTraffic, TargetRole, Traffic,
+    LoadVerdict, OperatorChange, OperatorKind, PlacementRule, PlacementRules, Rate, Refusal, RegionId,
+    RegionLabel, RegionLabels, SchedulerName, SchedulerSettings, StoreId, StoreLimit, StoreTraffic,
+    TargetRole, Traffic,
 };
 
 const MIB: u64 = 1 << 20;
@@ -42,13 +43,28 @@ fn relieved(cluster: &mut SimCluster, kind: LoadKind) {
     cluster.run_until(1_200_000, "the load is even", |c| {
         highest_percent(c, kind) <= 110 && c.planner.operators().next().is_none()
     });
-    // The planner goes on to 105 % once that has lasted long enough.
-    cluster.run(480_000);
+    // The planner goes on to 105 %, but the last percents take long to pay for a copy.
+    cluster.run(if kind == LoadKind::Read { 480_000 } else { 900_000 });
     let before = hot_operators(cluster);
     cluster.run(300_000);
     assert!(highest_percent(cluster, kind) <= 110, "{:?}", cluster.store_loads(kind));
     assert_eq!(hot_operators(cluster), before, "{:?}", cluster.store_loads(kind));
     assert!(cluster.all_replicated());
+}
+
+#[test]
+fn a_store_is_left_alone_only_if_it_is_idle_in_all_measures() {
+    let after_five_minutes = |query_cpu_us| {
+        let mut cluster = with_hot_reads();
+        let mut config = cluster.planner.config().clone();
+        config.scheduler_settings.hot_balance.read_priorities = vec![LoadMeasure::Bytes];
+        cluster.send(Input::Config(config));
+        cluster.loads.values_mut().for_each(|load| *load = SimLoad { query_cpu_us, ..SimLoad::reads(4_000) });
+        cluster.run(300_000);
+        let verdict = cluster.planner.explain_store(cluster.now, StoreId(1)).unwrap().verdict;
+        (verdict == LoadVerdict::Idle, hot_operators(&cluster) == 0)
+    };
+    assert_eq!([10, 20_000].map(after_five_minutes), [(true, true), (false, false)]);
 }
 
 /// All Regions with reads are led by the first store. None has more than 0.2 times the mean load of a store.

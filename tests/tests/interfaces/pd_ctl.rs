@@ -47,7 +47,7 @@ async fn why_balance_and_the_metrics_count_the_transfers_for_leader_counts() -> 
     })
     .await?;
     let why = run_pd_ctl(&["-u", url, "why", "balance"])?;
-    for part in ["balancing since this PD leader took over ", "\n  leaders  0 ", "from its target size"] {
+    for part in ["balancing since this PD leader took over ", "\n  leaders  0 ", " target size"] {
         ensure!(why.status.success() && text(&why.stdout).contains(part), "{part}: {why:?}");
     }
     cluster.passed()

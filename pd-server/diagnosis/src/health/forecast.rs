@@ -172,7 +172,7 @@ mod tests {
             held,
             format!("{moved}; balancing waits up to 3 min before it moves 2 recently scattered regions")
         );
-        let idlest = LoadLevel { store: StoreId(4), kind: WorkKind::Reads, percent: 96 };
+        let idlest = LoadLevel { store: StoreId(4), kind: WorkKind::Reads, percent: 96, is_limited: false };
         let busy =
             to_api(&Forecast { joined_load: Some(idlest), load_ms: Some(80_000), ..moving.clone() }).summary;
         let share = "after about 1 m 20 s each new store has at least 96 % of its share of the reads";

@@ -1,4 +1,4 @@
-//! A store whose load is uneven, and the changes that could even it out. A change starts only if it pays, and
+//! A store whose load is uneven, and the changes that could even it out. A move starts only if it pays, and
 //! the cheapest kinds come first: leader transfers, then splits, and then moves of replicas.
 
 use std::collections::{BTreeMap, BTreeSet};

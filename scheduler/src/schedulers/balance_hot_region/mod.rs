@@ -123,10 +123,9 @@ impl BalanceHotRegion {
 
     /// What the scheduler does about the load of a store that has a share.
     pub fn verdict(&self, control: &OperatorController, now: Time, store: StoreId) -> LoadVerdict {
-        let Some(case) = self.cases.get(&store) else { return calm_verdict(&control.cluster, store) };
-        match check_runs(control, now) {
-            Ok(()) => case.verdict(),
-            Err(refusal) => LoadVerdict::Blocked(refusal),
+        match self.cases.get(&store).map_or_else(|| calm_verdict(&control.cluster, store), Case::verdict) {
+            verdict @ (LoadVerdict::Even | LoadVerdict::Idle) => verdict,
+            verdict => check_runs(control, now).map_or_else(LoadVerdict::Blocked, |()| verdict),
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Uneven load on stores that stay the same.
 
-use scheduler::{RegionId, StoreId, StoreWeights, Time, Weight};
+use scheduler::{LoadMeasure, RegionId, StoreId, StoreWeights, Time, Weight};
 
 use super::check;
 use super::layout::Layout;
 use super::run::{EVEN, Outcome, Run};
-use crate::simulated::SimGrowth;
 use crate::simulated::load::QUERY_BYTES;
+use crate::simulated::{SimCluster, SimGrowth};
 
 fn set_reads(run: &mut Run, regions: &[RegionId], queries: u64) {
     regions.iter().for_each(|id| run.cluster.loads.get_mut(id).unwrap().read = queries * QUERY_BYTES);
@@ -178,20 +178,38 @@ fn many_lukewarm_regions_count_like_a_few_hot_ones() {
     check(scenario, |it, _| it.read.peak <= EVEN && it.replicas == 0);
 }
 
-/// Nine stores under skewed reads. The fifth can serve only 70 % of its share from the start of the run on.
+/// Nine stores under skewed reads. The fifth can serve only 70 % of its share from the second minute on. Also
+/// returns that share in cores.
+fn throttled(seed: u64) -> (Run, f64) {
+    let mut layout = Layout::new(seed, 1);
+    let stores = layout.stores_in_zones(9);
+    layout.tables(9, 90);
+    layout.zipf(400_000, 5_000, |region| &mut region.reads);
+    layout.deal_by_load(&stores);
+    let mut run = layout.boot();
+    run.until(60);
+    let cores = run.cluster.read_cores()[4];
+    run.cluster.store(5).cpu.cores = 0.7 * cores;
+    (run, cores)
+}
+
+/// Without balancing, 3.3 % of the reads would fail.
+#[test]
+fn a_limit_is_found_again_after_it_expires_or_the_priorities_change() {
+    let (mut run, _) = throttled(1);
+    run.until(3_000);
+    run.configure(|config| config.scheduler_settings.hot_balance.read_priorities = vec![LoadMeasure::Bytes]);
+    run.until(3_900);
+
+    let SimCluster { reads, planner, now, .. } = &run.cluster;
+    assert!(reads.unserved_s < reads.wanted_s * 0.015, "{reads:?}");
+    assert!(planner.explain_store(*now, StoreId(5)).unwrap().levels[0].is_limited);
+}
+
 #[test]
 fn a_store_that_cannot_keep_up_is_relieved_and_named() {
     for seed in 1..=3 {
-        let mut layout = Layout::new(seed, 1);
-        let stores = layout.stores_in_zones(9);
-        layout.tables(9, 90);
-        layout.zipf(400_000, 5_000, |region| &mut region.reads);
-        layout.deal_by_load(&stores);
-        let mut run = layout.boot();
-        run.until(60);
-        let cores = run.cluster.read_cores()[4];
-        run.cluster.store(5).cpu.cores = 0.7 * cores;
-
+        let (mut run, cores) = throttled(seed);
         let mut highest = 0.0_f64;
         for second in (70..=660).step_by(10) {
             run.until(second);

@@ -9,8 +9,9 @@ pub fn account(planner: &Planner, now: Time, as_of_ms: u64) -> BalanceAccount {
     let [hour, day] = planner.balance_account(now);
     let mut periods = vec![period(&hour, "hour", as_of_ms)];
     periods.extend((day.counted_ms > hour.counted_ms).then(|| period(&day, "day", as_of_ms)));
-    let sizes = planner.furthest_from_target_size(now).map(|(store, percent)| {
-        format!("store {store} is furthest from its target size, with {} % of it", grouped(percent))
+    let sizes = planner.furthest_from_target_size(now).map(|(store, percent)| match percent {
+        99..=101 => "all stores are at their target sizes".to_owned(),
+        _ => format!("store {store} is furthest from its target size, with {} % of it", grouped(percent)),
     });
     BalanceAccount { as_of_ms, periods, sizes }
 }

@@ -66,7 +66,9 @@ pub(super) fn store_line(levels: &[LoadLevel], verdict: &LoadVerdict) -> Option<
     let (action, line) = match verdict {
         LoadVerdict::Even => ("that is even, given the noise of its reports".to_owned(), own),
         LoadVerdict::Idle => ("PD leaves that alone, because the stores are nearly idle".to_owned(), own),
-        LoadVerdict::Watching => ("that has not lasted long enough to be worth a move".to_owned(), own),
+        LoadVerdict::Watching => {
+            ("that is not yet clear and lasting enough to pay for a further move".to_owned(), own)
+        }
         LoadVerdict::Confirming(store) => {
             (format!("PD waits until store {store} reports the reads that it has just got"), own)
         }
@@ -77,7 +79,11 @@ pub(super) fn store_line(levels: &[LoadLevel], verdict: &LoadVerdict) -> Option<
         LoadVerdict::Waiting(why) => (format!("the next change for that is waiting: {why}"), reason(why)),
         LoadVerdict::Blocked(why) => (format!("PD cannot even that out: {why}"), reason(why)),
     };
-    Some(Reason { text: format!("store {store} has {}; {action}", levels_text(levels, "its")), ..line })
+    let mut text = format!("store {store} has {}; {action}", levels_text(levels, "its"));
+    if levels.iter().any(|level| level.is_limited) {
+        text += "; its share of the reads is lowered, because it did not serve more when it got more";
+    }
+    Some(Reason { text, ..line })
 }
 
 /// Says how much a hot Region weighs on the store of its leader.
@@ -137,7 +143,7 @@ impl LoadFacts {
         let moving = if self.is_worth_moving {
             "moving it would help, because the load of the stores would then be more even"
         } else {
-            "moving it would not help, because no other store could take it without becoming as busy"
+            "moving it would not help, because its stores are nearly idle or any other would become as busy"
         };
         let (start, end) = (&view.meta.start_key, &view.meta.end_key);
         let is_last_of_table = is_row(start) && Table::of(start) != Table::of(end);

@@ -137,7 +137,8 @@ impl History {
         } else {
             let warm = (count as f64 * self.between(0.2, 1.0)) as usize;
             let regions = self.layout.chance.draw(0..count, warm);
-            self.layout.warm(regions, reads as u64 / warm as u64, writes as u64 / warm as u64);
+            // Loads are whole queries, and even an idle cluster has some.
+            self.layout.warm(regions, (reads as u64 / warm as u64).max(2), writes as u64 / warm as u64);
         }
         let by_load = self.has(0.6, "even at first");
         self.layout.deal_with(0..count, &self.stores, &leaders, by_load);

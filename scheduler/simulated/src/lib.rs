@@ -118,6 +118,8 @@ pub struct SimCluster {
     pub wander: f64,
     /// Regions without load hibernate, and then report seldom.
     pub hibernates: bool,
+    /// Each client reads from all stores in turn, so the slowest store sets the pace of all reads.
+    pub clients_wait: bool,
     pub reads: SimReads,
     meters: load::Meters,
     stale_sizes: BTreeMap<RegionId, StaleSize>,
@@ -192,6 +194,7 @@ impl SimCluster {
             loads: BTreeMap::new(),
             wander: 0.0,
             hibernates: false,
+            clients_wait: false,
             reads: SimReads::default(),
             meters: load::Meters::new(seed),
             stale_sizes: BTreeMap::new(),

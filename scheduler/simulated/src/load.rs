@@ -57,7 +57,7 @@ impl SimLoad {
 /// The CPU with which a store serves reads.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SimCpu {
-    /// Reads that need more cores are not served. Clients do not slow down.
+    /// Reads that need more cores are not served.
     pub cores: f64,
     /// The time that it needs for a query, relative to other stores.
     pub slowness: f64,
@@ -141,6 +141,13 @@ pub(super) struct Meters {
 }
 
 impl StoreMeter {
+    /// The part of its reads that a store with these cores cannot serve in the next second.
+    fn unserved_part(&self, cores: f64) -> f64 {
+        let wanted = self.rates.cpu_s;
+        let unserved = (wanted + self.copying_s.min(1.0) - cores).clamp(0.0, wanted);
+        if unserved > 0.0 { unserved / wanted } else { 0.0 }
+    }
+
     fn count(&mut self) {
         let (seconds, served_s) = (std::mem::take(&mut self.seconds), std::mem::take(&mut self.served_s));
         let reads = self.rates.reads.iter();
@@ -232,15 +239,15 @@ impl SimCluster {
 
     /// Serves the reads of the last second, as far as the stores can.
     pub(super) fn serve(&mut self) {
+        let lost = |(id, meter): (&StoreId, &StoreMeter)| meter.unserved_part(self.stores[id].cpu.cores);
+        let of_slowest = self.clients_wait.then(|| self.meters.stores.iter().map(lost).fold(0.0, f64::max));
         for (id, meter) in &mut self.meters.stores {
-            let copying = meter.copying_s.min(1.0);
-            let wanted = meter.rates.cpu_s;
-            let unserved = (wanted + copying - self.stores[id].cpu.cores).clamp(0.0, wanted);
-            meter.copying_s -= copying;
+            let unserved = of_slowest.unwrap_or_else(|| lost((id, meter)));
+            meter.copying_s -= meter.copying_s.min(1.0);
             meter.seconds += 1.0;
-            meter.served_s += if unserved > 0.0 { 1.0 - unserved / wanted } else { 1.0 };
-            self.reads.wanted_s += wanted;
-            self.reads.unserved_s += unserved;
+            meter.served_s += 1.0 - unserved;
+            self.reads.wanted_s += meter.rates.cpu_s;
+            self.reads.unserved_s += meter.rates.cpu_s * unserved;
         }
     }
 

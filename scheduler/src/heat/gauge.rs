@@ -76,7 +76,8 @@ impl Gauge {
     }
 
     /// Adds the mean work of the last `seconds`, in which Regions with the `ended` reads have become idle.
-    pub fn report(&mut self, work: Work, ended: f64, seconds: u64, now: Time) {
+    /// All stores together serve the `total` reads.
+    pub fn report(&mut self, work: Work, ended: f64, total: f64, seconds: u64, now: Time) {
         let silent_s = now.ms_since(std::mem::replace(&mut self.reported, now)) / 1_000;
         if silent_s > seconds.saturating_add(PERIOD_S) || self.periods.is_empty() && self.open_s == 0 {
             (self.open, self.open_s) = (Period::default(), 0);
@@ -95,7 +96,7 @@ impl Gauge {
             let mut period = Period { work: open.work * mean, moved: self.moved + open.moved * mean };
             let ended = std::mem::take(&mut self.ended);
             self.saturation
-                .add(Sample { served: period.work[Reads], moved: period.moved[Reads], ended }, now);
+                .add(Sample { served: period.work[Reads], moved: period.moved[Reads], ended, total }, now);
             period.work.0[Reads as usize] = self.saturation.undisturbed().unwrap_or(period.work[Reads]);
             self.periods.truncate(PERIODS - 1);
             self.periods.push_front(period);
@@ -127,7 +128,7 @@ mod tests {
     fn gauge_after(reports: &[f64]) -> Gauge {
         let mut gauge = Gauge::default();
         for (nth, work) in (1..).zip([0.5; 6].iter().chain(reports)) {
-            gauge.report(all(*work), 0.0, 10, Time(nth * 10_000));
+            gauge.report(all(*work), 0.0, 2.0, 10, Time(nth * 10_000));
             if nth == 6 {
                 gauge.change(all(0.25), Time(66_000));
             }
@@ -145,14 +146,14 @@ mod tests {
     #[test]
     fn one_long_report_does_not_show_a_capacity() {
         let mut gauge = gauge_after(&[]);
-        gauge.report(all(0.5), 0.0, 120, Time(180_000));
+        gauge.report(all(0.5), 0.0, 2.0, 120, Time(180_000));
         assert_eq!((gauge.history().len(), gauge.saturation.limit()), (7, None));
     }
 
     #[test]
     fn frequent_reports_are_no_more_evidence_than_the_usual_ones() {
         let mut gauge = Gauge::default();
-        (1..=30).for_each(|nth| gauge.report(all(0.5), 0.0, 2, Time(nth * 2_000)));
+        (1..=30).for_each(|nth| gauge.report(all(0.5), 0.0, 2.0, 2, Time(nth * 2_000)));
         assert_eq!(gauge.history().collect::<Vec<_>>(), [all(0.5); 6]);
     }
 }

@@ -65,6 +65,8 @@ pub(crate) struct Heat {
     pub is_forecast: bool,
     /// The CPU use for each byte per second that is read from the stores that report both.
     cpu_per_byte: f64,
+    /// The sum of the stores' loads.
+    total: Measures,
     /// The lowest load per second of hot Regions, as users set it.
     rates_min: Traffic,
     /// The same for the present loads of the stores.
@@ -121,6 +123,7 @@ impl Default for Heat {
             now: Time(0),
             is_forecast: false,
             cpu_per_byte: 0.0,
+            total: Measures::default(),
             rates_min: HOT_RATES_MIN,
             least_read: UNREACHED,
             least_written: UNREACHED,
@@ -228,7 +231,9 @@ impl Heat {
         let ended = self.ended_arrivals(traffic, began).with(self.fallen_reads(traffic), |a, b| a + b);
         let ended = self.work(Measures::of(ended, Load::default()))[WorkKind::Reads];
         let work = self.work(Measures::of(read, written));
-        self.stores.get_or_insert_with(store, StoreHeat::default).gauge.report(work, ended, seconds, now);
+        let total = self.work(self.total)[WorkKind::Reads];
+        let heat = self.stores.get_or_insert_with(store, StoreHeat::default);
+        heat.gauge.report(work, ended, total, seconds, now);
         self.reads_reported(traffic, read, began, index);
     }
 
@@ -493,6 +498,7 @@ impl Heat {
             replicas += index.store(store).map_or(0, StoreLists::count);
         }
         let (read, written, min) = (sum.load(LoadKind::Read), sum.load(LoadKind::Write), self.rates_min);
+        self.total = sum;
         self.cpu_per_byte = if bytes_with_cpu >= 1.0 { read.cpu_percent / bytes_with_cpu } else { 0.0 };
         let (stores, regions) = (stores.max(1) as f64, index.len().max(1) as f64);
         let least = |sum: f64, holders: f64, min: u64| {

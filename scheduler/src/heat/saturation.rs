@@ -4,6 +4,9 @@
 //! A store counts only the reads that it serves, so it looks idle when it cannot keep up. Its reports then
 //! neither rise when it gets more, nor fall when it loses that excess again. The first can be chance, because
 //! its other load may have fallen, so only the second confirms a limit.
+//!
+//! Clients with a fixed number of connections all wait for such a store. The reads of the whole cluster then
+//! fall when it gets more, which shows a limit that the store's own noise would hide.
 
 use std::collections::VecDeque;
 
@@ -27,6 +30,10 @@ const SHOWN_PART_MIN: f64 = 0.4;
 /// the store's reads.
 const MISSING_STEPS_MIN: f64 = 4.5;
 const MISSING_PARTS: (f64, f64) = (0.1, 0.25);
+/// A store holds up the cluster only if it got this part of its reads more, and this many times their
+/// standard deviation.
+const HOLDING_PART_MIN: f64 = 0.05;
+const HOLDING_DEVIATIONS_MIN: f64 = 3.0;
 /// The busiest Regions move first, so their load tends to be overestimated. That cannot explain an excess of
 /// this part of the store's reads.
 const EXCESS_PART_MIN: f64 = 0.08;
@@ -50,6 +57,8 @@ pub(super) struct Sample {
     pub moved: f64,
     /// The reads of Regions whose load has ended in this period.
     pub ended: f64,
+    /// The reads that all stores have served.
+    pub total: f64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +67,12 @@ struct Limit {
     until: Time,
     /// The [`Sample::unexplained`] reads that would confirm it. None once they have.
     proof: Option<f64>,
+}
+
+/// A store has stayed at these reads, although it should have served the missing ones too.
+struct Shortfall {
+    reads: f64,
+    missing: f64,
 }
 
 impl Sample {
@@ -103,7 +118,10 @@ impl Saturation {
 
         let until = now.after_ms(LIMIT_MS);
         let Some(mut limit) = self.limit.take().filter(|limit| now < limit.until) else {
-            self.limit = self.plateau(until);
+            self.limit = self.plateau().or_else(|| self.bottleneck()).map(|Shortfall { reads, missing }| {
+                let excess = (missing * SHOWN_PART_MIN).max(reads * EXCESS_PART_MIN);
+                Limit { reads, until, proof: Some(reads - sample.moved + excess) }
+            });
             return;
         };
         let recent = || self.samples.iter().take(MISSING_PERIODS);
@@ -124,7 +142,7 @@ impl Saturation {
     }
 
     /// The level at which the reports have stayed although the store got more.
-    fn plateau(&self, until: Time) -> Option<Limit> {
+    fn plateau(&self) -> Option<Shortfall> {
         let recent = self.samples.iter().take(MISSING_PERIODS);
         let mut expected = recent.map(|it| it.moved).reduce(f64::min)?;
         let present = self.peak(0);
@@ -142,13 +160,52 @@ impl Saturation {
                 && missing > highest * MISSING_PARTS.0
                 && missing > (self.noise_at(present)? * MISSING_STEPS_MIN).min(highest * MISSING_PARTS.1)
             {
-                let excess = (missing * SHOWN_PART_MIN).max(highest * EXCESS_PART_MIN);
-                let proof = highest - self.samples.front()?.moved + excess;
-                return Some(Limit { reads: highest, until, proof: Some(proof) });
+                return Some(Shortfall { reads: highest, missing });
             }
             expected -= sample.ended;
         }
         None
+    }
+
+    /// The level at which the reports have stayed while the cluster lost about as large a part of its reads
+    /// as the store got.
+    fn bottleneck(&self) -> Option<Shortfall> {
+        let after = self.mean(0).filter(|it| it.served >= IDLE_WORK)?;
+        let (mut squares, mut highest) = (0.0, 0.0_f64);
+        for (count, sample) in (1_usize..).zip(&self.samples) {
+            let off = sample.served / after.served - 1.0;
+            if off.abs() > LIMIT_BAND {
+                return None;
+            }
+            squares += off * off;
+            highest = highest.max(sample.served);
+            if count < 2 * MISSING_PERIODS {
+                continue;
+            }
+
+            let before = self.mean(count - MISSING_PERIODS)?;
+            let got = (after.moved - before.moved) / after.served;
+            let lost = before.total / after.total - 1.0;
+            let least = ((squares / count as f64).sqrt() * HOLDING_DEVIATIONS_MIN).max(HOLDING_PART_MIN);
+            if got.min(lost) > least && lost > got * SHOWN_PART_MIN {
+                return Some(Shortfall { reads: highest, missing: got * after.served });
+            }
+        }
+        None
+    }
+
+    /// The mean of a period of this age and those just before it. None if the samples do not reach so far.
+    fn mean(&self, age: usize) -> Option<Sample> {
+        let ages = age..age + MISSING_PERIODS;
+        let mean = |of: fn(&Sample) -> f64| {
+            self.samples.range(ages.clone()).map(of).sum::<f64>() / ages.len() as f64
+        };
+        (ages.end <= self.samples.len()).then(|| Sample {
+            served: mean(|it| it.served),
+            moved: mean(|it| it.moved),
+            total: mean(|it| it.total),
+            ended: 0.0,
+        })
     }
 
     /// The most reads in a period of this age and those just before it.
@@ -173,8 +230,9 @@ mod tests {
     fn after(phases: &[(usize, f64, f64)]) -> (Option<f64>, bool) {
         let mut saturation = Saturation::default();
         let phases = [(6, 0.0, 0.5)].iter().chain(phases);
-        let samples =
-            phases.flat_map(|&(count, moved, served)| vec![Sample { served, moved, ended: 0.0 }; count]);
+        let samples = phases.flat_map(|&(count, moved, served)| {
+            vec![Sample { served, moved, ended: 0.0, total: 2.0 }; count]
+        });
         (1..).zip(samples).for_each(|(nth, sample)| saturation.add(sample, Time(nth * 10_000)));
         (saturation.limit(), saturation.is_confirmed())
     }
@@ -193,6 +251,22 @@ mod tests {
         assert_eq!(after(&[(5, 0.1, 0.5), (5, -0.1, 0.4)]), (Some(0.5), true));
         assert_eq!(after(&[(5, 0.1, 0.5), (5, 0.0, 0.4)]), (None, false));
         assert_eq!(after(&[(5, 0.1, 0.5), (180, -0.1, 0.4)]), (None, false), "half an hour has passed");
+    }
+
+    #[test]
+    fn noise_does_not_hide_a_store_for_which_the_cluster_waits() {
+        let has_limit = |served: f64, total: f64| {
+            let mut saturation = Saturation::default();
+            for nth in 0..16 {
+                let (served, moved, total) = if nth < 8 { (0.5, 0.0, 2.0) } else { (served, 0.06, total) };
+                let served = served + [0.01, -0.01][nth % 2];
+                saturation.add(Sample { served, moved, ended: 0.0, total }, Time(nth as u64 * 10_000));
+            }
+            saturation.limit().is_some()
+        };
+        assert!(has_limit(0.5, 1.8));
+        assert!(!has_limit(0.5, 2.0), "the cluster has lost nothing");
+        assert!(!has_limit(0.56, 1.8), "the store has kept up");
     }
 
     #[test]

@@ -78,6 +78,33 @@ const INGREDIENTS: [(f64, &str, Ingredient); 15] = [
 
 impl History {
     pub fn draw(seed: u64) -> History {
+        let mut history = History::steady(seed);
+        for (probability, name, add) in INGREDIENTS {
+            if history.has(probability, name) {
+                add(&mut history);
+            }
+        }
+        history
+    }
+
+    /// All clients wait for a throttled store, which has fewer reads than the others, and whose reports are
+    /// noisy.
+    pub fn throttled(seed: u64) -> History {
+        let mut it = History::steady(seed);
+        let part = it.between(0.5, 0.85);
+        let mut reads = 0;
+        for region in it.layout.regions.iter_mut().filter(|region| region.on[0] == 1) {
+            region.reads = (region.reads as f64 * part) as u64;
+            reads += region.reads;
+        }
+        let cores = it.cores() * reads as f64 / it.reads * it.between(0.6, 0.9);
+        it.layout.cluster.store(1).cpu.cores = cores;
+        it.layout.cluster.noise_percent = it.between(1.0, 6.0) as u64;
+        it.layout.cluster.clients_wait = true;
+        it
+    }
+
+    fn steady(seed: u64) -> History {
         let mut history = History {
             layout: Layout::new(seed, 1),
             about: Vec::new(),
@@ -94,11 +121,6 @@ impl History {
         };
         history.draw_cluster();
         history.draw_load();
-        for (probability, name, add) in INGREDIENTS {
-            if history.has(probability, name) {
-                add(&mut history);
-            }
-        }
         history
     }
 

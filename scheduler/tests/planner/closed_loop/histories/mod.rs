@@ -53,11 +53,11 @@ fn violations(with: &Played, without: &Played, is_idle: bool) -> Vec<&'static st
     properties.into_iter().filter(|(holds, _)| !holds).map(|(_, name)| name).collect()
 }
 
-fn check(seeds: Range<u64>) {
+fn check(draw: fn(u64) -> History, seeds: Range<u64>) {
     let failure = |seed| {
-        let history = History::draw(seed);
+        let history = draw(seed);
         let (about, is_idle) = (history.about.join(", "), history.is_idle);
-        let (with, without) = (play(history, true), play(History::draw(seed), false));
+        let (with, without) = (play(history, true), play(draw(seed), false));
         let violations = violations(&with, &without, is_idle).join(", ");
         (!violations.is_empty()).then(|| {
             format!("seed {seed}: {violations} ({about})\n  with {with:.2?}\n  without {without:.2?}\n")
@@ -69,17 +69,22 @@ fn check(seeds: Range<u64>) {
 
 #[test]
 fn balancing_pays_in_the_first_dozen() {
-    check(0..12);
+    check(History::draw, 0..12);
 }
 
 #[test]
 fn balancing_pays_in_the_second_dozen() {
-    check(12..24);
+    check(History::draw, 12..24);
 }
 
 #[test]
 fn balancing_pays_in_the_third_dozen() {
-    check(24..36);
+    check(History::draw, 24..36);
+}
+
+#[test]
+fn balancing_pays_if_all_clients_wait_for_a_throttled_store() {
+    check(History::throttled, 0..6);
 }
 
 /// `SEEDS=500..600` names other seeds.
@@ -89,5 +94,5 @@ fn balancing_pays_in_the_third_dozen() {
 fn balancing_pays_in_a_thousand_histories() {
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..1000".to_owned());
     let (start, end) = seeds.split_once("..").expect("SEEDS is a range, such as 500..600");
-    check(start.parse().unwrap()..end.parse().unwrap());
+    check(History::draw, start.parse().unwrap()..end.parse().unwrap());
 }

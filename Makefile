@@ -20,7 +20,7 @@ BUILD_ALL = $(BUILD) --lib --bins --tests
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAMS := $(TARGET)/debug
 BUILD_MESSAGES = $(BUILD_ALL) --quiet --message-format=json
-NEXTEST = $(WITH_CLIPPY) scripts/nextest run --workspace --cargo-quiet
+NEXTEST = $(WITH_CLIPPY) tools/scripts/nextest run --workspace --cargo-quiet
 RUN_TESTS = $(NEXTEST) --test-threads $(JOBS)
 # nextest rejects these among the arguments of a test program.
 NO_CAPTURE = --nocapture --no-capture
@@ -32,11 +32,11 @@ help: ## Show this list
 
 .PHONY: setup
 setup: ## Report missing programs, and install those that the tests need (as root on Debian)
-	@scripts/setup
+	@tools/scripts/setup
 
 .PHONY: playground
 playground: ## Run a local cluster under load: ARGS="--seconds 90 --chaos", ARGS="--real DIR", ARGS=--help
-	@scripts/setup --check
+	@tools/scripts/setup --check
 	@$(BUILD) --bin pd-server --bin store --bin pd-ctl --bin playground
 	@$(PROGRAMS)/playground $(ARGS)
 
@@ -49,11 +49,11 @@ test: build-and-prepare lint ## Run the whole gate: formatting, clippy and all t
 	@$(RUN_TESTS) $(ARGS)
 	$(CARGO) test --workspace --doc --quiet
 
-# The build only waits for `scripts/setup` if it lacks something itself.
+# The build only waits for `tools/scripts/setup` if it lacks something itself.
 .PHONY: build-and-prepare
 build-and-prepare: formatted
-	@scripts/setup --check 2>/dev/null || scripts/setup
-	@nice scripts/prepare-tests & built=0; $(BUILD_ALL) || built=$$?; wait $$!; exit $$built
+	@tools/scripts/setup --check 2>/dev/null || tools/scripts/setup
+	@nice tools/scripts/prepare-tests & built=0; $(BUILD_ALL) || built=$$?; wait $$!; exit $$built
 
 .PHONY: test-real
 test-real: ## Test with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
@@ -83,7 +83,7 @@ generate: ## Rewrite all generated files
 .PHONY: lint
 lint: formatted ## Check formatting, clippy and the web page, without running Rust tests
 	@cargo clippy --version >/dev/null
-	scripts/lint-ui
+	tools/scripts/lint-ui
 	@$(BUILD_ALL)
 	@# Cargo repeats the warnings of crates that it need not compile again. `-D warnings` would need a build of its own.
 	@messages=$$($(BUILD_MESSAGES)); if grep -q '"level":"warning"' <<<"$$messages"; then echo "error: fix the warnings above" >&2; exit 1; fi
@@ -111,8 +111,8 @@ semver: ## Check that the public crates are compatible with a release: BASE=COMM
 
 .PHONY: package
 package: ## Build a Debian package, a tarball and a tiup component in target/package: ARCH=arm64, BIN_DIR=DIR
-	@scripts/setup --check
-	@ARCH="$(ARCH)" BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" scripts/package
+	@tools/scripts/setup --check
+	@ARCH="$(ARCH)" BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" tools/scripts/package
 
 .PHONY: power-cuts
 power-cuts: ## Simulate power cuts of members and stores: ARGS="--seed 7 --cuts 2000", ARGS=--help
@@ -125,8 +125,8 @@ sim: ## Run members through simulated faults: SEEDS=10000, SEED=7 for one timeli
 	@$(TARGET)/sim/sim $(if $(SEED),--seed $(SEED),$(if $(SEEDS),--seeds $(SEEDS))) $(if $(STORES),--stores) $(ARGS)
 
 .PHONY: sim-bugs
-sim-bugs: ## Show that the simulation finds each deliberate bug in sim/bugs: ARGS=lease-too-long
-	@scripts/sim-bugs $(ARGS)
+sim-bugs: ## Show that the simulation finds each deliberate bug in tests/sim/bugs: ARGS=lease-too-long
+	@tools/scripts/sim-bugs $(ARGS)
 
 .PHONY: simulate
 simulate: ## Run planner scenarios in simulated time: CASE=drain, ARGS=--help

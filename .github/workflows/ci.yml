@@ -16,7 +16,7 @@ jobs:
         command: [.ci/run, make rustdoc]
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    # `scripts/setup` installs Debian's packages, and some tests mount disks and create network namespaces.
+    # `tools/scripts/setup` installs Debian's packages, and some tests mount disks and create network namespaces.
     container:
       image: rust:1.95-bookworm
       options: --privileged --init

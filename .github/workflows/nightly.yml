@@ -25,7 +25,7 @@ jobs:
               cargo install --locked cargo-fuzz
               cargo build -p fuzz
               for parser in $(target/debug/parser 2>&1 | tail -n +2); do
-                PARSER=$parser cargo +nightly fuzz run --features libfuzzer parser -- -max_total_time=60
+                PARSER=$parser cargo +nightly fuzz run --fuzz-dir tests/fuzz --features libfuzzer parser -- -max_total_time=60
               done
           - name: packages
             run: |

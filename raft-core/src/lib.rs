@@ -27,7 +27,7 @@ mod error;
 #[doc(hidden)]
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz {
-    //! Entry points for `fuzz/`, which test parsers with any bytes.
+    //! Entry points for `tests/fuzz/`, which test parsers with any bytes.
     pub use crate::log::fuzz::PARSERS;
 }
 mod group;

@@ -1,7 +1,7 @@
 //! The health checks that the survey makes.
 //!
 //! To add one, give it a [`FindingKind`], describe that kind in [`Finding::describe`], and look for it in
-//! [`health`]. A new code also needs a row in `api/src/code.rs`.
+//! [`health`]. A new code also needs a row in `libs/api/src/code.rs`.
 
 use std::collections::BTreeMap;
 

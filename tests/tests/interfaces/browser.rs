@@ -151,8 +151,8 @@ async fn ready() -> Result<Option<PathBuf>> {
         }
     }
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let status = Command::new(tests.join("../scripts/npm-packages")).status().await?;
-    ensure!(status.success(), "scripts/npm-packages exits with {status}");
+    let status = Command::new(tests.join("../tools/scripts/npm-packages")).status().await?;
+    ensure!(status.success(), "tools/scripts/npm-packages exits with {status}");
     Ok(Some(tests.join("browser")))
 }
 

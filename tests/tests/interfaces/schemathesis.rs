@@ -30,7 +30,7 @@ async fn the_v2_api_does_what_its_document_says() -> Result<()> {
         return Ok(());
     }
     let installed =
-        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/python-packages")).output()?;
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/scripts/python-packages")).output()?;
     ensure!(installed.status.success(), "installing schemathesis: {}", printed(&installed));
     let environment = PathBuf::from(String::from_utf8(installed.stdout)?.trim_end());
     let (server, _feed) = Server::recorded().await?;

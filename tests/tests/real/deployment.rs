@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 /// Packs the programs under test as `make package` does, and returns the path of the component.
 pub async fn package(directory: &Path) -> Result<String> {
-    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/package"));
+    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/scripts/package"));
     script.env("BIN_DIR", binaries::pd_server()?.with_file_name("")).env("PACKAGE_DIR", directory);
     let said = binaries::printed(&script.env("COMPRESSION", "none").env("GZIP_LEVEL", "1").output().await?);
     said.lines().find(|line| line.contains("/pd-rs-")).map(str::to_owned).context(said)

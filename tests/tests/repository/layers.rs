@@ -1,6 +1,6 @@
 //! Checks the rules for dependencies that the compiler does not enforce.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -8,16 +8,16 @@ use serde_json::Value;
 
 use crate::root;
 
-/// The top-level directories, from the lowest layer to the highest. A crate and its tests may use the crates
-/// of lower layers and those in its own directory, among which cargo already forbids cycles.
+/// Directories, from the lowest layer to the highest. A crate belongs to the innermost one that contains it.
+/// It and its tests may use the crates of lower layers and of that directory, where cargo forbids cycles.
 const LAYERS: [&[&str]; 7] = [
-    &["api", "disk", "input", "proto", "tls"],
+    &["libs/api", "libs/disk", "libs/input", "libs/tls", "proto"],
     &["dashboard", "pd-client", "raft-core", "scheduler"],
-    &["models"],
-    &["testkit"],
+    &["tests/models"],
+    &["tests/testkit"],
     &["pd-server", "store"],
     &["tools"],
-    &["fuzz", "sim", "tests"],
+    &["tests", "tests/fuzz", "tests/sim"],
 ];
 
 /// The crates of a pair do not use each other, so that they compile in parallel and a change of one does not
@@ -33,10 +33,13 @@ const NOT_IN_THE_PLANNER: &str =
 fn crates_depend_only_on_lower_layers_and_share_the_lints() -> Result<()> {
     let metadata: Value = serde_json::from_str(&cargo("metadata --no-deps --format-version 1")?)?;
     let workspace = metadata["workspace_root"].as_str().context("no workspace root")?;
-    let layer_of = |path: &str| -> Result<(usize, String)> {
-        let directory = Path::new(path).strip_prefix(workspace)?.iter().next().context("no directory")?;
-        let layer = LAYERS.iter().position(|layer| layer.iter().any(|name| directory == *name));
-        Ok((layer.with_context(|| format!("{path} has no layer"))?, directory.display().to_string()))
+    let layer_of = |path: &str| -> Result<(usize, PathBuf)> {
+        let with_layer = |directory: &Path| {
+            let has_it = |layer: &&[&str]| layer.iter().any(|name| directory == Path::new(name));
+            Some((LAYERS.iter().position(has_it)?, directory.to_owned()))
+        };
+        let mut directories = Path::new(path).strip_prefix(workspace)?.ancestors();
+        directories.find_map(with_layer).with_context(|| format!("{path} has no layer"))
     };
     for package in metadata["packages"].as_array().context("no packages")? {
         let manifest = package["manifest_path"].as_str().context("no manifest")?;

@@ -10,7 +10,8 @@ use crate::root;
 #[test]
 fn every_file_of_a_test_program_is_a_module_of_it() -> Result<()> {
     let mut checked = 0;
-    for package in [entries(root())?, entries(&root().join("pd-server"))?].concat() {
+    let parents = ["", "libs", "pd-server", "tests", "tools"].map(|parent| entries(&root().join(parent)));
+    for package in parents.into_iter().collect::<Result<Vec<_>>>()?.concat() {
         if package.join("Cargo.toml").exists() && package.join("tests").exists() {
             for program in entries(&package.join("tests"))?.iter().filter(|path| path.is_dir()) {
                 checked += check_modules(&program.join("main.rs"))?;

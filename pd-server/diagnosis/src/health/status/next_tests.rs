@@ -27,7 +27,7 @@ const KNOWN_TO_USERS: [&str; 3] = ["DIR", "HOST", "NAME"];
 fn generated_examples_give_each_code_a_way_out() {
     let (mut steps, mut causes) = (BTreeMap::<Code, BTreeSet<String>>::new(), BTreeSet::new());
     for check in statuses().into_iter().flat_map(|health| health.checks) {
-        assert!(Code::ALL.contains(&check.code), "`api/src/code.rs` lacks the code of {check:?}");
+        assert!(Code::ALL.contains(&check.code), "`libs/api/src/code.rs` lacks the code of {check:?}");
         assert!(!check.next.is_empty(), "no way out: {check:?}");
         let is_sentence = check.headline.starts_with(|c: char| c.is_uppercase() || c == 't');
         assert!(is_sentence && !check.headline.contains(['{', '…']), "{check:?}");

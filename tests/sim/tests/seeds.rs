@@ -74,8 +74,8 @@ drills! {
 
 #[test]
 fn the_deliberate_bugs_still_apply() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    for patch in std::fs::read_dir(root.join("sim/bugs")).unwrap() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    for patch in std::fs::read_dir(root.join("tests/sim/bugs")).unwrap() {
         let patch = patch.unwrap().path();
         let applied = Command::new("git").args(["apply", "--check"]).arg(&patch).current_dir(&root).status();
         assert!(applied.unwrap().success(), "adapt {} to the code", patch.display());

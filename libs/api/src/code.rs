@@ -450,7 +450,7 @@ mod tests {
     #[test]
     fn generated_table_of_codes_is_current() {
         const HEAD: &str = "| code | severity | problem | reported | what to do |\n|---|---|---|---|---|\n";
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/health.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/health.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (before, rest) = page.split_once(HEAD).unwrap();
         let (_, after) = rest.split_once("\n\n").unwrap();

@@ -8,6 +8,8 @@ CASE ?=
 T ?=
 REAL ?=
 PD ?=
+# The last release.
+BASE ?= 496749bd
 JOBS ?= $(shell echo $$((2 * $$(nproc))))
 
 # All commands except `bench`, `package`, `sim` and `sim-bugs` share one build, so switching between them compiles nothing
@@ -105,8 +107,7 @@ audit: ## Check the advisories, licenses and sources of all dependencies (needs 
 	cargo deny --workspace check
 
 .PHONY: semver
-semver: ## Check that the public crates are compatible with a release: BASE=COMMIT (needs cargo-semver-checks)
-	@$(if $(BASE),,$(error name the last release: make semver BASE=COMMIT))
+semver: ## Check that the public crates are compatible with the last release, or BASE=COMMIT (needs cargo-semver-checks)
 	cargo semver-checks -p pd-client -p raft-core --default-features --release-type minor --baseline-rev '$(BASE)'
 
 .PHONY: package

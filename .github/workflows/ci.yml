@@ -13,7 +13,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [.ci/run, make rustdoc]
+        command:
+          - .ci/run
+          - make rustdoc
+          - cargo install --locked cargo-semver-checks && make semver
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # `tools/scripts/setup` installs Debian's packages, and some tests mount disks and create network namespaces.
@@ -22,6 +25,9 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
+        with:
+          # `make semver` builds the last release.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add clippy rustfmt
       - run: ${{ matrix.command }}

@@ -5,6 +5,5 @@
 mod fake;
 mod follow;
 mod heartbeats;
-mod released;
 mod send;
 mod timestamps;

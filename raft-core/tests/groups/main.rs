@@ -7,7 +7,6 @@ mod lease;
 mod membership;
 mod network;
 mod reads;
-mod released;
 mod replication;
 mod rules;
 mod snapshots;

@@ -8,7 +8,6 @@ mod layers;
 mod metrics;
 mod simulate;
 mod test_files;
-mod width;
 
 use std::path::Path;
 

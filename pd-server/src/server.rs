@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_front::{Front, Gate};
 use pd_limits::Limits;
 use pd_member::Waiting;

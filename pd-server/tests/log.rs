@@ -3,8 +3,8 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test ends where something is not as expected")]
 
+use pd_process::logging;
 use pd_records::config::{LogConfig, LogFormat, LogLevel, Rotation};
-use pd_records::logging;
 
 #[test]
 fn a_panic_is_a_line_of_the_log_that_names_thread_and_place() {

@@ -47,7 +47,7 @@ pub use rules::affinity_groups::{GroupPhase, GroupState};
 pub use rules::placement::RuleChangeError;
 pub use shadow::follow_shadow;
 pub use stores::growth::record_growth;
-pub use stores::holds::{HOLDS_RECORD, HoldError, Holder, decode_holds};
+pub use stores::holds::{HOLDS_RECORD, HoldError, Holder, decode_holds, expire_holds};
 pub use stores::labels::{LABELS_MAX, LabelChange};
 pub use stores::log::{changed_store_fields, labels_text};
 pub use stores::min_resolved::MinResolvedView;

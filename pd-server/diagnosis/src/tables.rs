@@ -154,7 +154,7 @@ impl Names {
 }
 
 impl TableNames {
-    pub(crate) fn new(kv: Kv, tls: &Tls) -> Self {
+    pub fn new(kv: Kv, tls: &Tls) -> Self {
         let client =
             Client::builder(TokioExecutor::new()).build(tls.connector(Protocol::Http1, REQUEST_TIMEOUT));
         let scheme = if tls.is_on() { "https" } else { "http" };

@@ -10,8 +10,8 @@ use pd_kv::audit_record::AuditRecord;
 use pd_kv::redaction::user_data;
 use pd_limits::{CallPermit, ClientLimited, READ_REQUESTS_PER_HTTP, cut};
 use pd_records::access::{self, AccessControl, AccessError, Caller, Need};
+use pd_records::audit::{AuditLog, AuditedRequest};
 use pd_records::author::Author;
-use pd_records::logging::{AuditLog, AuditedRequest};
 use pd_records::service_middleware::ServiceMiddleware;
 
 use crate::context::{Admitted, Connection, RequestContext};

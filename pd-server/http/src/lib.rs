@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::Response;
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_front::Api;
 use pd_member::Waiting;
 use tokio_util::sync::CancellationToken;

@@ -12,8 +12,8 @@ use pd_kv::data_dir::DataDir;
 use pd_kv::keys::Keys;
 use pd_kv::snapshot::Snapshot;
 use pd_kv::state::{Kv, Phase};
+use pd_process::utc;
 use pd_records::config::BackupConfig;
-use pd_records::utc;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 

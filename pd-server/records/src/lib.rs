@@ -6,12 +6,12 @@
 
 pub mod access;
 pub mod address;
+pub mod audit;
 pub mod author;
 pub mod config;
 pub mod gc;
 pub mod ids;
 pub mod keyspaces;
-pub mod logging;
 pub mod maintenance;
 pub mod markers;
 pub mod mirror;
@@ -22,7 +22,6 @@ mod revisions;
 pub mod service_middleware;
 pub mod stores;
 pub mod tso;
-pub mod utc;
 
 /// The version of tikv/pd whose protocol this program implements. Clients are told the cluster version
 /// instead, as soon as there is one.

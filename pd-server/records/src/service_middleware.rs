@@ -17,8 +17,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::audit::AuditLog;
 use crate::config::Flag;
-use crate::logging::AuditLog;
 
 /// Attempts to write when another change comes first, which is rare.
 const ATTEMPTS_MAX: usize = 8;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use pd_app::AppState;
 use pd_cluster::{BootstrapError, LeaderSession};
-use pd_diagnosis::AppState;
 use pd_front::Front;
 use serde_json::Value;
 use tokio::net::TcpListener;

@@ -1,12 +1,11 @@
 //! The health checks that the survey makes.
 //!
-//! To add one, give it a [`FindingKind`], describe that kind in [`Finding::describe`], and look for it in
-//! [`health`]. A new code also needs a row in `libs/api/src/code.rs`.
+//! To add one, give it a [`FindingKind`] and look for it in [`health`]. pd-diagnosis gives it its code and
+//! its words.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use input::number_text::{bytes, count, duration, percent};
 
 use super::classify::RegionProblem;
 use super::finding::{ClusterHealth, Finding, FindingSubject, RegionCause, SUBJECTS_MAX};
@@ -78,153 +77,6 @@ pub enum FindingKind {
     Crowded,
     /// Regions with a majority in one zone, because `location-labels` does not name the zones of the stores.
     ZonesIgnored,
-}
-
-impl Finding {
-    /// Returns the code of the health check, its sentence, and the commands that help with this kind of
-    /// problem. The server adds the commands that follow from the cause, the subjects and the reason.
-    #[must_use]
-    pub fn describe(&self) -> (&'static str, String, Vec<String>) {
-        let (regions, stores, because) = (count(self.count, "region"), self.stores(), self.because());
-        let one = self.count == 1;
-        let (is, has, s) = if one { ("is", "has", "s") } else { ("are", "have", "") };
-        let reason = self.reason.as_ref().map_or(String::new(), |reason| format!(": {reason}"));
-        let outage = self.outage.as_ref().map(Outage::words);
-        let mut next = Vec::new();
-        let (code, summary) = match self.kind {
-            FindingKind::Region(RegionProblem::NoQuorum) => {
-                ("REGION_NO_QUORUM", format!("{regions} {has} lost quorum{because}"))
-            }
-            FindingKind::Region(RegionProblem::LastReplica) => {
-                ("REGION_LAST_REPLICA", format!("{regions} {has} only one healthy replica left{because}"))
-            }
-            FindingKind::Region(RegionProblem::Short) => {
-                ("REGION_SHORT", format!("{regions} {has} too few healthy replicas{because}"))
-            }
-            FindingKind::Region(RegionProblem::Pending) => {
-                ("REGION_PENDING", format!("{regions} {has} a replica that is not catching up"))
-            }
-            FindingKind::Region(RegionProblem::Leftover) => (
-                "REGION_LEFTOVER",
-                format!("{regions} still {has} a surplus peer or an unfinished membership change"),
-            ),
-            FindingKind::Holes => {
-                // Holes come from Regions whose leaders were on stores that are down.
-                next.push("pd-ctl store".to_owned());
-                (
-                    "KEYS_UNROUTABLE",
-                    format!("{} {is} not covered by any region", count(self.count, "key range")),
-                )
-            }
-            FindingKind::RegionSilent => (
-                "REGION_SILENT",
-                format!("{regions} {has} not been reported by a leader and may be unavailable"),
-            ),
-            FindingKind::StoreSilent(StoreProblem::Disconnected) => {
-                ("STORE_DISCONNECTED", outage.unwrap_or_else(|| format!("{stores} {is} disconnected")))
-            }
-            // No heartbeats are expected from a removed or unknown store, so this one is down.
-            FindingKind::StoreSilent(_) => {
-                ("STORE_DOWN", outage.unwrap_or_else(|| format!("{stores} {is} down")))
-            }
-            FindingKind::Damaged { replicas } => (
-                "STORE_DAMAGED",
-                format!("{stores} report{s} damaged data in {}", count(replicas, "replica")),
-            ),
-            FindingKind::Full { used_per_mille } => {
-                next.push("pd-ctl -o table store".to_owned());
-                let (disk, used) =
-                    (if one { "its disk" } else { "the fullest disk" }, percent(used_per_mille));
-                let reserve = "TiKV reserves 5 % and at least 5 GiB";
-                (
-                    "STORE_FULL",
-                    format!("{stores} {has} no room for writes: {disk} is {used} full, and {reserve}"),
-                )
-            }
-            FindingKind::Flapping { failures } => {
-                let up_to = if one { "" } else { "up to " };
-                ("STORE_FLAPPING", format!("{stores} failed {up_to}{failures} times in the last hour"))
-            }
-            FindingKind::DrainBlocked => {
-                let left = count(self.count, "replica");
-                let size = self.bytes.map_or(String::new(), |size| format!(" ({})", bytes(size)));
-                ("DRAIN_BLOCKED", format!("the drain of {stores} is stuck with {left}{size} left{reason}"))
-            }
-            FindingKind::RepairBlocked => ("REPAIR_BLOCKED", format!("{regions} cannot be repaired{reason}")),
-            FindingKind::TooFewStores { in_service, needed } => {
-                next.push("pd-ctl store".to_owned());
-                let summary = if let Some(shortage) = self.rule_shortage() {
-                    shortage.to_string()
-                } else {
-                    next.extend(
-                        (in_service > 0).then(|| format!("pd-ctl config set max-replicas {in_service}")),
-                    );
-                    let stores = count(in_service, "store");
-                    format!(
-                        "the placement rule requires {needed} replicas, but the cluster has {stores} in service"
-                    )
-                };
-                ("RULE_UNSATISFIABLE", summary)
-            }
-            FindingKind::Halted => (
-                "SCHEDULING_HALTED",
-                "scheduling is halted, so nothing is repaired, balanced or split".to_owned(),
-            ),
-            FindingKind::RepairsPaused { left_ms } => {
-                next.extend(["rule", "replica"].map(|checker| format!("pd-ctl checker resume {checker}")));
-                let paused =
-                    format!("the rule or replica checker is paused for another {}", duration(left_ms));
-                ("SCHEDULING_HALTED", format!("{paused}, so no replica is replaced"))
-            }
-            FindingKind::RepairsOff => {
-                let reason = match &self.reason {
-                    Some(Refusal::OperatorLimit { item, limit, .. }) => format!(": {item} is {limit}"),
-                    _ => reason,
-                };
-                ("SCHEDULING_HALTED", format!("lost replicas are not replaced{reason}"))
-            }
-            FindingKind::LeadersEvicted => (
-                "LEADERS_EVICTED",
-                format!("leaders have no store to go to, because evict-leader-scheduler names {stores}"),
-            ),
-            FindingKind::LongEvicted => (
-                "LEADERS_EVICTED",
-                format!("evict-leader-scheduler has kept all leaders off {stores} for over an hour"),
-            ),
-            FindingKind::LowSpace { used_per_mille, limit_per_mille } => {
-                let disk = if one { "its disk" } else { "the fullest disk" };
-                let usage = format!(
-                    "is {} full, and the limit is {}",
-                    percent(used_per_mille),
-                    percent(limit_per_mille)
-                );
-                ("STORE_LOW_SPACE", format!("{stores} {is} too full for new replicas: {disk} {usage}"))
-            }
-            FindingKind::Slow => match &self.reason {
-                Some(reason) if one => ("STORE_SLOW", reason.to_string()),
-                _ => ("STORE_SLOW", format!("{stores} {is} too slow to get leaders")),
-            },
-            FindingKind::Saturated => (
-                "STORE_SATURATED",
-                format!(
-                    "the reads that {stores} served did not rise with the load, so PD keeps some reads away"
-                ),
-            ),
-            FindingKind::Crowded => (
-                "REGION_CROWDED",
-                format!(
-                    "{regions} {has} several replicas in one zone, although another zone has room{reason}"
-                ),
-            ),
-            FindingKind::ZonesIgnored => {
-                next.extend(["plan", "config"].map(|verb| format!("pd-ctl {verb} set location-labels zone")));
-                let ignored =
-                    "because location-labels is empty and PD therefore ignores the zones of the stores";
-                ("ZONES_IGNORED", format!("{regions} would lose quorum if one zone failed, {ignored}"))
-            }
-        };
-        (code, summary, next)
-    }
 }
 
 /// All problems, the worst first.

@@ -220,7 +220,7 @@ impl Outage {
     }
 
     /// Such as `all 100 stores in zone z1 are disconnected`.
-    pub(super) fn words(&self) -> String {
+    pub fn words(&self) -> String {
         let (failed, all) = (grouped(self.stores.len() as u64), grouped(self.of as u64));
         let stores = if self.stores.len() == self.of {
             format!("all {all}")

@@ -1,7 +1,6 @@
 //! The result of a survey: one finding for each kind of problem and each cause.
 
 use bytes::Bytes;
-use input::number_text::count;
 
 use super::checks::FindingKind;
 use super::domains::{Outage, Survives};
@@ -12,8 +11,6 @@ use crate::refusal::Refusal;
 
 /// The placement rule whose number of replicas is `max-replicas`.
 const DEFAULT_RULE: &str = "pd/default";
-/// A sentence names at most this many stores.
-const NAMED_MAX: usize = 4;
 /// At most this many subjects are listed in a finding.
 pub const SUBJECTS_MAX: usize = 50;
 
@@ -121,52 +118,6 @@ impl Finding {
     #[must_use]
     pub fn counts(&self, subject: &FindingSubject) -> bool {
         self.kind != FindingKind::DrainBlocked || !matches!(subject, FindingSubject::Store(_))
-    }
-
-    /// The stores for a sentence: by name if there are few, otherwise as a number.
-    pub(super) fn stores(&self) -> String {
-        let store = |subject: &FindingSubject| match subject {
-            FindingSubject::Store(store) => Some(store.to_string()),
-            FindingSubject::Region(_) | FindingSubject::Range(..) => None,
-        };
-        let named: Vec<String> = self.subjects.iter().filter_map(store).collect();
-        match named.as_slice() {
-            [] | [_] => format!("store {}", named.concat()),
-            [some @ .., last] if named.len() <= NAMED_MAX => format!("stores {} and {last}", some.join(", ")),
-            // A finding that counts stores may count more than it lists.
-            _ if self.counts(&self.subjects[0]) => count(self.count, "store"),
-            _ => count(named.len() as u64, "store"),
-        }
-    }
-
-    /// The end of a sentence that gives the cause, followed by any other missing stores.
-    pub(super) fn because(&self) -> String {
-        let cause = match self.cause {
-            None => String::new(),
-            Some(RegionCause::Store(store, problem)) => match &self.outage {
-                Some(outage) => format!(" because {}", outage.words()),
-                None => format!(" because store {store} {}", problem.words()),
-            },
-            Some(RegionCause::PeerDown(store)) => {
-                format!(" because leaders get no response from their peers on store {store}")
-            }
-            Some(RegionCause::AllStores(stores)) => {
-                format!(" because none of the {} is connected", count(stores, "store"))
-            }
-            Some(RegionCause::TooFewStores) => match self.rule_shortage() {
-                Some(shortage) => format!(" because {shortage}"),
-                None => " because too few stores are in service: start more, or lower max-replicas (if the default \
-                         placement rule was edited, lower its count instead)"
-                    .to_owned(),
-            },
-            Some(RegionCause::FirstReplicas) => " because the initial replicas have not been created yet".to_owned(),
-            Some(RegionCause::Halted) => " because scheduling is halted".to_owned(),
-        };
-        match self.also.as_slice() {
-            [] => cause,
-            [store] => format!("{cause}; store {store} is missing as well"),
-            more => format!("{cause}; {} are missing as well", count(more.len() as u64, "other store")),
-        }
     }
 }
 

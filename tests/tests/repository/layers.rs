@@ -22,8 +22,13 @@ const LAYERS: [&[&str]; 7] = [
 
 /// The crates of a pair do not use each other, so that they compile in parallel and a change of one does not
 /// rebuild the other.
-const SIDE_BY_SIDE: [[&str; 2]; 3] =
-    [["pd-grpc", "pd-http"], ["pd-cluster", "pd-front"], ["pd-diagnosis", "pd-front"]];
+const SIDE_BY_SIDE: [[&str; 2]; 5] = [
+    ["pd-kv", "pd-process"],
+    ["pd-app", "pd-front"],
+    ["pd-grpc", "pd-http"],
+    ["pd-cluster", "pd-front"],
+    ["pd-diagnosis", "pd-front"],
+];
 
 /// Crates that would give the planner a clock, threads, randomness, I/O or wire types.
 const NOT_IN_THE_PLANNER: &str =

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::{Hold, HoldList, StopCheck};
 use arc_swap::ArcSwap;
@@ -19,6 +20,7 @@ use crate::{CallError, Cluster, LeaderSession};
 pub const HOLDS_RECORD: &str = "holds";
 /// Most holds at the same time.
 const HOLDS_MAX: usize = 128;
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum HoldError {
@@ -162,6 +164,18 @@ fn is_renewal(holds: &[Hold], new: &Hold) -> bool {
     new.stores.iter().all(|store| own().any(|known| known.stores.contains(store)))
 }
 
+/// Keeps removing expired holds from the record, so that its history gives them an event.
+pub async fn expire_holds(session: &LeaderSession) {
+    loop {
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+        if let Ok(cluster) = session.cluster()
+            && let Err(error) = cluster.drop_expired_holds(session).await
+        {
+            tracing::debug!(%error, "expired holds were not removed; trying again");
+        }
+    }
+}
+
 impl Cluster {
     /// Adds a hold if its stores may stop, or if it is a renewal. It replaces the same person's hold of the
     /// same stores.
@@ -219,8 +233,7 @@ impl Cluster {
         self.holds.in_force()
     }
 
-    /// Removes expired holds from the record, so that its history gives them an event.
-    pub async fn drop_expired_holds(&self, session: &LeaderSession) -> Result<(), KvError> {
+    async fn drop_expired_holds(&self, session: &LeaderSession) -> Result<(), KvError> {
         // A change that is under way drops them too.
         let Ok(_one) = self.holds.changing.try_lock() else { return Ok(()) };
         let holds = self.holds.entries();

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, Kv, KvError};
 
-pub(crate) use self::recorder::record;
+pub use self::recorder::record;
 
 const KEPT_MS: u64 = 30 * 86_400_000;
 

@@ -71,7 +71,7 @@ struct Recorder {
     paused_until: BootTime,
 }
 
-pub(crate) async fn record(session: Arc<LeaderSession>, monitor: Arc<HealthMonitor>, leaders: Arc<Leaders>) {
+pub async fn record(session: Arc<LeaderSession>, monitor: Arc<HealthMonitor>, leaders: Arc<Leaders>) {
     let mut recorder = Recorder {
         session,
         monitor,
@@ -122,11 +122,6 @@ impl Recorder {
                 stored = Some(self.write(&mut position, stored, events).await?);
                 self.unwritten.clear();
                 self.paused_until = paused_until.unwrap_or(self.paused_until);
-            }
-            if let Ok(cluster) = self.session.cluster()
-                && let Err(error) = cluster.drop_expired_holds(&self.session).await
-            {
-                debug!(%error, "expired holds were not removed; trying again");
             }
             sleep(INTERVAL).await;
         }

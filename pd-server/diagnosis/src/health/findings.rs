@@ -1,5 +1,5 @@
-//! Turns the survey's findings into checks. Each finding describes itself, so this file only adds what all
-//! kinds share: times, the cause, and the commands that follow from cause, subjects and reason.
+//! Turns the survey's findings into checks. To the description of each kind, this adds what all kinds share:
+//! times, the cause, and the commands that follow from cause, subjects and reason.
 
 use api::{Check, CheckCause, Code, Subject};
 use scheduler::{
@@ -8,6 +8,7 @@ use scheduler::{
 
 use super::causes;
 use super::constructors::bare;
+use super::describe::{Description, describe};
 use super::parts::ClusterPart;
 use super::reason::{RESUME_SCHEDULING, during_recovery, remedies};
 
@@ -22,8 +23,8 @@ pub fn checks(part: &ClusterPart) -> impl Iterator<Item = Check> + '_ {
 }
 
 fn check(finding: &Finding, part: &ClusterPart) -> Check {
-    let (code, summary, own_commands) = finding.describe();
-    let next = next_commands(finding, own_commands);
+    let Description { code, summary, next } = describe(finding);
+    let next = next_commands(finding, next);
     let (summary, next) = match part.is_recovering {
         true if finding.kind == FindingKind::Halted => (HALTED_BY_RECOVERY.to_owned(), during_recovery(next)),
         true => (summary, during_recovery(next)),
@@ -32,7 +33,7 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
     };
     let since_ms = finding.since.map(|since| part.wall_ms(since));
     let listed = finding.subjects.iter().filter(|subject| finding.counts(subject)).count() as u64;
-    let usual = bare(Code::from_word(code), summary);
+    let usual = bare(code, summary);
     Check {
         headline: causes::headline(finding, part).unwrap_or_else(|| usual.headline.clone()),
         outlook: causes::outlook(finding, part),

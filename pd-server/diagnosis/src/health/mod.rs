@@ -6,6 +6,7 @@
 mod availability;
 mod causes;
 mod constructors;
+mod describe;
 mod dr_auto_sync;
 pub mod failed_tombstones;
 mod filling_stores;

@@ -25,7 +25,7 @@ fn key(keys: &Keys, at_ms: u64) -> Bytes {
 }
 
 /// Stores a column in each minute in which there is any load, and deletes old ones.
-pub(crate) async fn record(pd: &Pd, session: &LeaderSession) {
+pub async fn record(pd: &Pd, session: &LeaderSession) {
     // An idle cluster needs no write, unless its last columns are about to expire.
     let mut cleaned_ms = session.now_ms();
     loop {

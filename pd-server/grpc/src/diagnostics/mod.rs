@@ -4,8 +4,8 @@
 use futures::stream;
 use pd_front::{Policy, ResponseGuards};
 use pd_limits::{Permit, SMALL_RESPONSE_BYTES};
+use pd_process::logging::{LogLine, LogQuery, LogSearch, SearchError};
 use pd_records::config::LogLevel;
-use pd_records::logging::{LogLine, LogQuery, LogSearch, SearchError};
 use prost::Message;
 use proto::diagnosticspb as wire;
 use proto::diagnosticspb::ServerInfoType;

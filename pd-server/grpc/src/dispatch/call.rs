@@ -5,9 +5,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
+use pd_app::AppState;
 use pd_cluster::LeaderSessions;
 use pd_cluster::metrics::Metrics;
-use pd_diagnosis::AppState;
 use pd_front::RequestContext;
 use pd_member::availability::Caller;
 use pd_member::pd::Pd;

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use futures::future::BoxFuture;
 use http::{Request, Response};
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_front::{Api, Endpoint, Policy, Rejection, RequestContext, Responder};
 use pd_kv::state::Phase;
 use pd_limits::{MESSAGE_BYTES_MAX, REPORT_BYTES_MAX};

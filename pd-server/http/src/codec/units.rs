@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pd_records::utc;
+use pd_process::utc;
 
 /// Binary units in rising order.
 const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];

@@ -12,11 +12,11 @@ use pd_front::Responder::{Leader, LeaderOrLocal};
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, Kv};
 use pd_member::pd::Pd;
+use pd_process::logging;
 use pd_records::config::{
     Config, ConfigChangeError, Draft, LabelProperty, LogLevel, SettingError, change_controller,
     controller_setting, default_document, process_document, schedule_section, version,
 };
-use pd_records::logging;
 use pd_records::resource_control::GroupError;
 use prost::Message;
 use proto::metapb;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use raft_core::Tally;
 
 /// Time over which a rate is computed: long enough to be stable, short enough to be current.

@@ -30,7 +30,7 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use members::Others;
 use meter::Meter;
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_front::Need::Read;
 use pd_front::Responder::Local;
 use pd_kv::wall_clock::now_ms;

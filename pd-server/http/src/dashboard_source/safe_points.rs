@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::SafePoint;
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_kv::keys::Keys;
 use pd_kv::state::Kv;
 use pd_records::gc::{GcScope, GcState};

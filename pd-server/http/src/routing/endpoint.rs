@@ -8,7 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::ORIGIN;
 use http::{Request, Response};
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_front::{Api, Audit, Cost, Endpoint, Need, Policy, Rejection, RequestContext, Responder};
 
 use super::table::{Match, with_path};

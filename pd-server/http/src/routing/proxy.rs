@@ -11,7 +11,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_front::{RequestContext, Responder};
 use pd_kv::term::Term;
 use pd_member::leadership::NotLeader;

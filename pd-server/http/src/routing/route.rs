@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::handler::Handler;
 use futures::future::BoxFuture;
 use http::{Method, Request, Response, Uri};
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_front::{Audit, Cost, Need, Policy, Responder};
 use utoipa::openapi::OpenApi;
 

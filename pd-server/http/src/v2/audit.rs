@@ -5,7 +5,7 @@ use axum::extract::{RawQuery, State};
 use dashboard::response;
 use pd_front::Need::Admin;
 use pd_front::Responder::Local;
-use pd_records::logging::AuditLog;
+use pd_records::audit::AuditLog;
 
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};

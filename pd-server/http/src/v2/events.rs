@@ -4,7 +4,7 @@ use api::{ApiError, EventList};
 use axum::extract::{FromRequestParts, RawQuery, State};
 use dashboard::response;
 use http::request::Parts;
-use pd_diagnosis::AppState;
+use pd_app::AppState;
 use pd_diagnosis::events::{self, EventQuery};
 use pd_front::Need::Read;
 use pd_front::Responder::LeaderOrLocal;

@@ -16,7 +16,6 @@ mod draft;
 mod encryption;
 mod error;
 mod file;
-mod flags;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod host;
@@ -54,13 +53,14 @@ pub use cluster_config::{ClusterConfig, StoreLimit};
 pub use controller::{change_controller, controller_setting};
 pub use draft::Draft;
 pub use error::SettingError;
-pub use flags::Flags;
 pub use initial_cluster::InitialMember;
 pub use old_names::upgrade_schedule;
 pub use origin::config_items;
 pub use own::{LabelProperty, SchedulerEntry, default_schedulers};
 use pd_kv::data_dir;
 use pd_kv::redaction::{Redaction, user_data};
+pub use pd_process::Flags;
+pub use pd_process::logging::{LogConfig, LogFormat, LogLevel, Rotation};
 pub use record::caller;
 pub use replicated_config::{ConfigChangeError, ReplicatedConfig};
 use serde_json::Value;
@@ -72,7 +72,6 @@ pub use value::{Flag, ReadableDuration, ServerUrl, format_duration, parse_durati
 
 use self::file::File;
 use self::host::Host;
-pub use self::log::{LogConfig, LogFormat, LogLevel, Rotation};
 use self::member_config::{Dashboard, MemberConfig};
 use self::unapplied::SCHEDULERS;
 use crate::access::Rules;
@@ -181,7 +180,7 @@ impl Config {
 
     fn resolve(flags: &Flags, file: &File, host: &Host) -> Result<Self, ConfigError> {
         let stated = file.stated();
-        let flagged = flags.given();
+        let flagged: Stated = flags.given().map(|(key, text)| (key, text.into())).collect();
         let mut own = MemberConfig::read(stated.iter().chain(&flagged))?;
         let tls = security::tls(&own.security)?;
         let rules = security::rules(&own.security.roles, &tls)?;
@@ -334,8 +333,8 @@ impl Config {
                 "must be at most 50s, because every failover takes that long",
             ));
         }
-        let log = LogConfig::read(flags, &own.log)?;
-        log.check_place(&data_dir).map_err(|reason| wrong("log.file.filename", reason))?;
+        let log = log::read(flags, &own.log)?;
+        log::check_place(&log, &data_dir).map_err(|reason| wrong("log.file.filename", reason))?;
         let backup = BackupConfig::read(&own.backup, &data_dir)?.filter(|_| shadow.is_none());
         let mut without_effect = file.without_effect();
         without_effect.extend(flags.without_effect());

@@ -9,7 +9,7 @@ use pd_kv::state::KeyRange;
 use serde::{Deserialize, Serialize};
 
 use super::GcScope;
-use crate::utc;
+use pd_process::utc;
 
 /// `expired_at` of a service safe point that never expires.
 pub(super) const NEVER: i64 = i64::MAX;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::utc;
+use pd_process::utc;
 
 /// Formats a time in seconds since 1970.
 pub fn format(at_s: u64) -> String {

@@ -41,18 +41,21 @@ fn failed_stores_are_named_by_the_widest_domain_that_they_fill() {
         let mut scene = labelled(&["zone", "rack"], across_zones);
         scene.stores.retain(|store| !failed.contains(store));
         scene.pass(30);
-        let cause = |finding: &Finding| finding.describe().1.split_once("because ").unwrap().1.to_owned();
+        let cause = |finding: &Finding| match (&finding.outage, finding.cause.unwrap()) {
+            (Some(outage), _) => outage.words(),
+            (None, cause) => {
+                let stores = cause.store().into_iter().chain(finding.also.clone());
+                stores.map(|store| format!("store {store}")).collect::<Vec<_>>().join(" and ")
+            }
+        };
         scene.health().findings.iter().map(cause).collect::<Vec<_>>()
     };
-    assert_eq!(causes(&[1]), ["store 1 is disconnected"]);
-    assert_eq!(
-        causes(&[1, 4, 7]),
-        ["all 2 stores in zone z1, rack r1 are disconnected", "store 7 is disconnected"]
-    );
+    assert_eq!(causes(&[1]), ["store 1"]);
+    assert_eq!(causes(&[1, 4, 7]), ["all 2 stores in zone z1, rack r1 are disconnected", "store 7"]);
     assert_eq!(causes(&[1, 4, 7, 10, 13, 16]), ["all 6 stores in zone z1 are disconnected"]);
     assert_eq!(
         causes(&[1, 4, 7, 10, 13, 16, 2]),
-        ["store 2 is disconnected; store 1 is missing as well", "all 6 stores in zone z1 are disconnected"]
+        ["store 2 and store 1", "all 6 stores in zone z1 are disconnected"]
     );
 }
 
@@ -61,10 +64,9 @@ fn many_failed_stores_without_labels_are_one_finding() {
     let mut scene = Scene::new(9, 5);
     scene.stores.retain(|store| ![1, 5, 6, 7].contains(store));
     scene.pass(30);
-    assert_eq!(
-        scene.only().describe().1,
-        "5 regions have too few healthy replicas because 4 stores are disconnected"
-    );
+    let found = scene.only();
+    assert_eq!((found.kind, found.count), (FindingKind::Region(RegionProblem::Short), 5));
+    assert_eq!(found.outage.unwrap().words(), "4 stores are disconnected");
 }
 
 #[test]

@@ -56,8 +56,8 @@ fn an_eviction_that_outlasts_a_restart_is_reported_unless_the_store_is_on_hold()
     scene.pass(10);
     let found = scene.only();
     assert_eq!(
-        (found.describe().0, found.subjects),
-        ("LEADERS_EVICTED", vec![FindingSubject::Store(StoreId(2))])
+        (found.kind, found.subjects),
+        (FindingKind::LongEvicted, vec![FindingSubject::Store(StoreId(2))])
     );
 }
 
@@ -142,7 +142,8 @@ fn many_stores_with_one_problem_are_one_finding() {
         scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
     }
     let full = scene.only();
-    assert_eq!((full.describe().0, full.count, full.subjects.len()), ("STORE_LOW_SPACE", 60, 50));
+    assert!(matches!(full.kind, FindingKind::LowSpace { .. }));
+    assert_eq!((full.count, full.subjects.len()), (60, 50));
     scene.pass(30);
     let silent = scene.only();
     assert_eq!(silent.kind, FindingKind::StoreSilent(StoreProblem::Disconnected));
@@ -192,8 +193,9 @@ fn a_store_that_fails_three_times_flaps_unless_its_stops_were_planned() {
         scene.stores = vec![1, 2, 3];
         scene.pass(10);
     }
-    let flapping = scene.only().describe();
-    assert_eq!((flapping.0, &*flapping.1), ("STORE_FLAPPING", "store 2 failed 3 times in the last hour"));
+    let found = scene.only();
+    assert_eq!(found.kind, FindingKind::Flapping { failures: 3 });
+    assert_eq!(found.subjects, [FindingSubject::Store(StoreId(2))]);
     scene.pass(600);
     scene.beat_regions();
     assert_eq!(scene.health().findings, Vec::new());
@@ -211,7 +213,9 @@ fn a_failure_right_after_the_end_of_a_hold_counts() {
         scene.stores = vec![1, 2, 3];
         scene.pass(10);
     }
-    assert_eq!(scene.only().describe().1, "store 3 failed 3 times in the last hour");
+    let found = scene.only();
+    assert_eq!(found.kind, FindingKind::Flapping { failures: 3 });
+    assert_eq!(found.subjects, [FindingSubject::Store(StoreId(3))]);
 }
 
 #[test]

@@ -8,8 +8,6 @@ use std::path::PathBuf;
 use clap::{CommandFactory, Parser};
 use input::Generate;
 
-use super::Stated;
-
 /// pd-rs, a placement driver for TiKV: allocates timestamps and IDs, tracks where every Region is, and
 /// schedules replicas.
 ///
@@ -142,13 +140,13 @@ impl Flags {
     }
 
     /// A given flag that is known but has no effect.
-    pub(super) fn without_effect(&self) -> Option<String> {
+    pub fn without_effect(&self) -> Option<String> {
         let address = self.metrics_addr.as_deref().filter(|address| !address.is_empty())?;
         Some(format!("--metrics-addr = {address:?}"))
     }
 
-    /// The flags in the same form as values of a file.
-    pub(super) fn given(&self) -> Stated {
+    /// The values of the given flags, each with its key in the configuration file.
+    pub fn given(&self) -> impl Iterator<Item = (&'static str, String)> {
         let text = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let given = [
             ("name", self.name.clone()),
@@ -165,7 +163,7 @@ impl Flags {
             ("security.cert-path", text(&self.cert)),
             ("security.key-path", text(&self.key)),
         ];
-        given.into_iter().filter_map(|(name, text)| Some((name, text?.into()))).collect()
+        given.into_iter().filter_map(|(name, text)| Some((name, text?)))
     }
 }
 

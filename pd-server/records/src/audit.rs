@@ -18,12 +18,11 @@ use pd_kv::data_dir::AUDIT_LOGS;
 use pd_kv::redaction::user_data;
 use pd_kv::wall_clock::now_ms;
 use pd_limits::cut;
+use pd_process::logging::{RotatingFile, Rotation};
 use tokio::runtime::Handle;
 use tracing::warn;
 
-use super::rotating::RotatingFile;
 use crate::author::Author;
-use crate::config::Rotation;
 
 /// Size of a file, and number of older ones.
 const ROTATION: Rotation = Rotation { bytes_max: 8 << 20, age_max: None, files_max: Some(3) };

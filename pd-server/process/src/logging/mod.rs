@@ -1,10 +1,10 @@
 //! The log of this process: its destination, its format, and its level, which can change while the process
 //! runs. Panics are logged, too.
 
-mod audit;
 mod queue;
 mod rotating;
 mod search;
+mod settings;
 
 use std::io::Write as _;
 use std::sync::{Arc, OnceLock};
@@ -18,11 +18,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
-pub use self::audit::{AuditLog, AuditedRequest};
 use self::queue::{LineQueue, LineWriter};
 pub use self::rotating::RotatingFile;
 pub use self::search::{LogLine, LogQuery, LogSearch, SearchError};
-use crate::config::{LogConfig, LogFormat, LogLevel};
+pub use self::settings::{LogConfig, LogFormat, LogLevel, Rotation};
 
 /// The level of the log. Empty until [`start`], and always empty in tests without a log.
 static LEVEL: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();

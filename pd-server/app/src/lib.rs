@@ -1,5 +1,5 @@
-//! The parts of a member that hold its data. Only the code that builds routes and services sees all of them,
-//! while a handler names just the parts that it uses.
+//! Starts the parts of a member that hold its data. Only the code that builds routes and services sees all of
+//! them, while a handler names just the parts that it uses.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -8,21 +8,21 @@ use axum::extract::FromRef;
 use pd_cluster::hot_history::{self, HotHistory};
 use pd_cluster::leader_changes::Leaders;
 use pd_cluster::metrics::Metrics;
-use pd_cluster::{LeaderSessions, follow_shadow, keep_dr_state_file, record_growth};
+use pd_cluster::{LeaderSessions, expire_holds, follow_shadow, keep_dr_state_file, record_growth};
 use pd_kv::state::Kv;
 use pd_member::backup::keep_backups;
 use pd_member::leadership::Leadership;
 use pd_member::pd::Pd;
 use pd_member::{Members, Membership};
 use pd_records::access::AccessControl;
+use pd_records::audit::AuditLog;
 use pd_records::config::{Config, ReplicatedConfig};
-use pd_records::logging::AuditLog;
 use pd_records::service_middleware::ServiceMiddleware;
 use tokio_util::sync::CancellationToken;
 
-use crate::health::HealthMonitor;
-use crate::tables::TableNames;
-use crate::{events, heat_map};
+use pd_diagnosis::health::HealthMonitor;
+use pd_diagnosis::tables::TableNames;
+use pd_diagnosis::{events, heat_map};
 
 /// One pointer, because axum clones it several times for each request.
 #[derive(Clone)]
@@ -75,11 +75,17 @@ impl AppState {
             tokio::spawn(stop.clone().run_until_cancelled_owned(follow));
         } else {
             let (monitor, leaders) = (Arc::clone(&health_monitor), Arc::clone(&leaders));
+            let member = Arc::clone(&pd);
             let record = sessions.clone().in_each_term(move |session| {
                 let events = events::record(Arc::clone(&session), Arc::clone(&monitor), Arc::clone(&leaders));
-                let pd = Arc::clone(&monitor.pd);
+                let pd = Arc::clone(&member);
                 async move {
-                    tokio::join!(events, heat_map::record(&pd, &session), record_growth(&session));
+                    tokio::join!(
+                        events,
+                        heat_map::record(&pd, &session),
+                        record_growth(&session),
+                        expire_holds(&session)
+                    );
                 }
             });
             tokio::spawn(stop.clone().run_until_cancelled_owned(record));

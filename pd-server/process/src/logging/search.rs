@@ -9,8 +9,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use pd_limits::SMALL_RESPONSE_BYTES;
 use regex::{Regex, RegexBuilder};
 
+use super::LogLevel;
 use super::rotating::LogFiles;
-use crate::config::LogLevel;
 
 /// Most patterns of a search.
 const PATTERNS_MAX: usize = 16;

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use disk::Cipher;
 use parking_lot::Mutex;
 
-use crate::config::Rotation;
+use super::Rotation;
 use crate::utc;
 
 /// The time in the name of a renamed file, without its milliseconds.

@@ -12,17 +12,18 @@ PD ?=
 BASE ?= 496749bd
 JOBS ?= $(shell echo $$((2 * $$(nproc))))
 
-# All commands except `bench`, `package`, `sim` and `sim-bugs` share one build, so switching between them compiles nothing
-# again. Clippy is its compiler for the crates of this repository, because `cargo clippy` would process them and all
-# dependencies a second time. `--workspace --examples` makes cargo choose the same features with and without the tests.
+# The checks of the whole workspace share one build, so switching between them compiles nothing again. Clippy is its
+# compiler for the crates of this repository, because `cargo clippy` would process them and all dependencies a second
+# time. `--examples` makes cargo choose the same features with and without the tests.
+CRATES = --workspace --features playground/real
 WITH_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$(shell cargo clippy --version >/dev/null 2>&1 && echo clippy-driver)
 CARGO = $(WITH_CLIPPY) cargo
-BUILD = $(CARGO) build --workspace --examples
+BUILD = $(CARGO) build --profile test $(CRATES) --examples
 BUILD_ALL = $(BUILD) --lib --bins --tests
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAMS := $(TARGET)/debug
 BUILD_MESSAGES = $(BUILD_ALL) --quiet --message-format=json
-NEXTEST = $(WITH_CLIPPY) tools/scripts/nextest run --workspace --cargo-quiet
+NEXTEST = $(WITH_CLIPPY) tools/scripts/nextest run $(CRATES) --cargo-quiet
 RUN_TESTS = $(NEXTEST) --test-threads $(JOBS)
 # nextest rejects these among the arguments of a test program.
 NO_CAPTURE = --nocapture --no-capture
@@ -39,7 +40,7 @@ setup: ## Report missing programs, and install those that the tests need (as roo
 .PHONY: playground
 playground: ## Run a local cluster under load: ARGS="--seconds 90 --chaos", ARGS="--real DIR", ARGS=--help
 	@tools/scripts/setup --check
-	@$(BUILD) --bin pd-server --bin store --bin pd-ctl --bin playground
+	@cargo build -p pd-server -p store -p pd-client -p playground $(if $(filter --real%,$(ARGS)),--features playground/real)
 	@$(PROGRAMS)/playground $(ARGS)
 
 .PHONY: check
@@ -49,7 +50,7 @@ check: lint ## Run the everyday checks: formatting, clippy and the quick tests
 .PHONY: test
 test: build-and-prepare lint ## Run the whole gate: formatting, clippy and all tests
 	@$(RUN_TESTS) $(ARGS)
-	$(CARGO) test --workspace --doc --quiet
+	$(CARGO) test $(CRATES) --doc --quiet
 
 # The build only waits for `tools/scripts/setup` if it lacks something itself.
 .PHONY: build-and-prepare
@@ -67,15 +68,19 @@ soak: ## Run the real TiKV and TiDB under load and faults for two hours: REAL=DI
 	@$(BUILD) --bin pd-server --bin pd-ctl --test real
 	@REAL='$(or $(realpath $(REAL)),$(REAL))' $(NEXTEST) --test real --no-capture -- --ignored soak::
 
-# nextest rejects a filter for a crate that does not exist.
-OR_CRATE = $(if $(filter path+%,$(shell cargo pkgid -p '$(T)' 2>/dev/null)),| package(=$(T)))
+IS_CRATE = $(filter path+%,$(shell cargo pkgid -p '$(T)' 2>/dev/null))
+ONE_OPTIONS = $(if $(filter $(NO_CAPTURE),$(ARGS)),--no-capture,--test-threads $(JOBS) --status-level pass)
 
 .PHONY: one
 one: ## Run the tests of a crate, or those whose name contains a text: T=name, ARGS="--ignored --nocapture"
 	@$(if $(T),,$(error name a test: make one T=name))
-	@$(BUILD_ALL)
-	@$(if $(filter $(NO_CAPTURE),$(ARGS)),$(NEXTEST) --no-capture,$(RUN_TESTS) --status-level pass) \
-		-E 'test(~$(T)) $(OR_CRATE)' -- $(TEST_ARGS)
+	@$(BUILD) --bins --tests
+	@$(NEXTEST) $(ONE_OPTIONS) -E '$(if $(IS_CRATE),package(=$(T)),test(~$(T)))' -- $(TEST_ARGS)
+
+# Only the crate `tests` runs the programs of other crates.
+ifneq ($(and $(filter-out tests,$(T)),$(IS_CRATE)),)
+one: CRATES = -p $(T)
+endif
 
 .PHONY: generate
 generate: ## Rewrite all generated files

@@ -2,10 +2,13 @@
 //! a lost write is simulated, the summary must report it.
 
 use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader};
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 
 /// Seconds of load. The timeout also covers the time to repair all Regions, read all data back and stop.
 const CHAOS_SECONDS: u64 = 45;
@@ -68,15 +71,29 @@ fn a_lost_write_is_found_out() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn an_interrupt_during_the_start_stops_everything() -> Result<()> {
+    let mut child = command()?.spawn()?;
+    let mut lines = BufReader::new(child.stdout.take().context("its output")?).lines().map_while(Result::ok);
+    let directory = lines.find_map(|line| Some(PathBuf::from(line.strip_prefix("data and logs: ")?)));
+    kill_process(Pid::from_child(&child), Signal::INT)?;
+
+    let said = lines.collect::<Vec<_>>().join("\n");
+    ensure!(child.wait()?.success() && said.contains("stopped during the start"), "{said}");
+    ensure!(!directory.context("it names no directory")?.exists(), "its data is left");
+    Ok(())
+}
+
+fn command() -> Result<Command> {
+    let mut command = Command::new(testkit::cluster::binaries::find("playground", "playground")?);
+    command.stdin(Stdio::null()).stdout(Stdio::piped());
+    Ok(command)
+}
+
 fn play(arguments: &[&str]) -> Result<Output> {
     let directory = tempfile::tempdir()?;
-    let mut child = Command::new(testkit::cluster::binaries::find("tools", "playground")?)
-        .args(arguments)
-        .current_dir(directory.path())
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()?;
+    let mut child =
+        command()?.args(arguments).current_dir(directory.path()).stderr(Stdio::piped()).spawn()?;
     // The output is read while the process runs, because a full pipe would block it.
     let mut out = child.stdout.take().context("its output")?;
     let mut err = child.stderr.take().context("its errors")?;

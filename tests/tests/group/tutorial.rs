@@ -132,7 +132,7 @@ struct Playground {
 
 impl Playground {
     fn start(arguments: &str) -> Result<Self> {
-        let program = binaries::find("tools", "playground")?;
+        let program = binaries::find("playground", "playground")?;
         let line = format!("stty rows 40 cols 140; exec '{}' {arguments}", program.display());
         let mut script = Command::new("script")
             .args(["--quiet", "--flush", "--return", "--command", &line, "/dev/null"])

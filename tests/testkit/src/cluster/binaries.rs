@@ -76,7 +76,7 @@ fn build_for_cargo_test(wanted: Program<'_>, directory: &Path) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
-    let profile = directory.file_name().filter(|profile| *profile != "debug").unwrap_or("dev".as_ref());
+    let profile = directory.file_name().filter(|profile| *profile != "debug").unwrap_or("test".as_ref());
     let mut command = Command::new(cargo);
     command.args(["build", "--profile"]).arg(profile);
     for &(package, name) in &missing {

@@ -1,26 +1,19 @@
 //! Starts the cluster and its load in stages.
 
-use std::time::Duration;
-
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use input::number_text::grouped;
 use pd_client::Client;
-use testkit::cluster::{Cluster, Member, PreferredPorts, Setup, TIMEOUT, eventually};
+use testkit::cluster::{Cluster, Member, PreferredPorts, Setup};
 
 use super::arguments::Arguments;
 use super::cluster_view::ClusterPoller;
-use super::load::{self, ClientLoad};
+use super::load::{self, ClientLoad, RawClient};
 use super::probes::Probes;
 use super::screen::Screen;
 use super::{REPLICAS, load::KEYS_EACH, load::WRITERS, zones};
 
 /// The usual ports of PD and TiKV.
 const PREFERRED: PreferredPorts = PreferredPorts { pd: 2379, store: 20_160, status: 20_180 };
-
-/// Pause between two calls of [`load::grow_tail`]. They add keys behind those of the writers until the stores
-/// split these keys off as the last Region. The pause gives the stores time to split while there are few such
-/// keys.
-const TAIL_PAUSE: Duration = Duration::from_millis(300);
 
 /// Everything that runs once all stages are done.
 #[derive(Debug)]
@@ -79,40 +72,23 @@ pub async fn bring_up(screen: &Screen, arguments: &Arguments, cluster: &mut Clus
         .await?;
     let client = cluster.client().await?;
     let poller = ClusterPoller::start(&client, REPLICAS);
-    let endpoints = cluster.endpoints();
+    let raw = RawClient::new(&client);
     let ledgers = screen
         .stage("first keys", async |stage| {
             stage.waits_for("the first region to take writes", Some(cluster.stores()[0].process().log()));
-            let stock = load::connect(&endpoints).await?;
             let all = KEYS_EACH * WRITERS;
-            let ledgers = load::fill(&stock, |done| {
+            load::fill(&raw, |done| {
                 let regions = poller.view().regions;
                 stage.progress(format!("{} of {}, {regions} regions", grouped(done), grouped(all)));
             })
-            .await?;
-            stage.waits_for("the regions to split", Some(cluster.stores()[0].process().log()));
-            let mut steps = 0..;
-            eventually("the last region to split off", TIMEOUT, async || {
-                stage.progress(format!("{}, splitting .. {} regions", grouped(all), poller.view().regions));
-                let last = client.scan_regions(load::WRITERS_END, "", 0).await?.pop().context("no region")?;
-                if last.region.start_key > load::WRITERS_END {
-                    return Ok(());
-                }
-                if let Some(step) = steps.next() {
-                    load::grow_tail(&stock, step).await?;
-                }
-                tokio::time::sleep(TAIL_PAUSE).await;
-                bail!("it begins at {:?}", last.region.start_key)
-            })
-            .await?;
-            Ok(ledgers)
+            .await
         })
         .await?;
     let (probes, load) = screen
         .stage("load", async |stage| {
             stage.waits_for("the clients to connect", Some(cluster.members()[0].process().log()));
             let probes = Probes::start(cluster).await?;
-            let load = ClientLoad::start(&endpoints, ledgers).await?;
+            let load = ClientLoad::start(&raw, ledgers);
             stage.progress(format!("{WRITERS} writers, timestamps and ids"));
             Ok((probes, load))
         })

@@ -84,16 +84,15 @@ pub async fn judge(screen: &Screen, cluster: &mut Cluster, up: Up, ending: Endin
         }
         None => {}
     }
-    let endpoints = cluster.endpoints();
+    let raw = load::RawClient::new(&client);
     let read = screen
         .stage("read back", async |stage| {
             stage.waits_for("every key to be read", Some(cluster.stores()[0].process().log()));
             let deadline = Instant::now() + max_wait.read_back;
-            let stock = tokio::time::timeout(max_wait.read_back, load::connect(&endpoints)).await??;
             let show_progress = |done: load::FinalRead| {
                 stage.progress(format!("{} of {} keys", grouped(done.read), grouped(done.all)));
             };
-            Ok(load::read_back(&stock, &ledgers, &shared, deadline, show_progress).await)
+            Ok(load::read_back(&raw, &ledgers, &shared, deadline, show_progress).await)
         })
         .await?;
     let results = probes.stop().await;

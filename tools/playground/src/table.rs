@@ -127,7 +127,7 @@ fn bar(part: usize, whole: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::playground::cluster_view::StoreView;
+    use crate::cluster_view::StoreView;
 
     #[test]
     fn the_table_reads_like_this() {

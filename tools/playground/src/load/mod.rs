@@ -1,9 +1,9 @@
-//! The load: writers and readers that use the stock TiKV client. Each has its own keys, and compares every
-//! read with what it has written.
+//! The load: writers and readers. Each has its own keys, and compares every read with what it has written.
 
 mod final_read;
 mod gaps;
 mod ledger;
+mod raw_client;
 mod shape;
 mod writer;
 
@@ -11,15 +11,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use tikv_client::RawClient;
 use tokio::task::JoinSet;
 
 pub use final_read::{FinalRead, read_back};
 pub use gaps::{Gaps, Window};
 pub use ledger::{KeyContent, KeyLedger};
-pub use shape::{KEYS_EACH, WRITERS, WRITERS_END};
-pub use writer::{fill, grow_tail};
+pub use raw_client::RawClient;
+pub use shape::{KEYS_EACH, WRITERS};
+pub use writer::fill;
 
 use writer::LoadWriter;
 
@@ -93,18 +92,16 @@ pub struct ClientLoad {
 }
 
 impl ClientLoad {
-    /// Starts one task for each ledger. They share two clients.
-    pub async fn start(endpoints: &[String], ledgers: Vec<KeyLedger>) -> Result<ClientLoad> {
+    /// Starts one task for each ledger.
+    pub fn start(client: &RawClient, ledgers: Vec<KeyLedger>) -> ClientLoad {
         let shared = Arc::new(LoadState::new());
-        let clients = [connect(endpoints).await?, connect(endpoints).await?];
         let ledgers: Vec<_> = ledgers.into_iter().map(|ledger| Arc::new(Mutex::new(ledger))).collect();
         let mut writers = JoinSet::new();
         for (number, ledger) in ledgers.iter().enumerate() {
-            let client = clients[number % clients.len()].clone();
-            let writer = LoadWriter::new(number as u64, client, ledger.clone(), shared.clone());
+            let writer = LoadWriter::new(number as u64, client.clone(), ledger.clone(), shared.clone());
             writers.spawn(writer.run());
         }
-        Ok(ClientLoad { shared, writers, ledgers })
+        ClientLoad { shared, writers, ledgers }
     }
 
     pub fn shared(&self) -> &Arc<LoadState> {
@@ -123,9 +120,4 @@ impl ClientLoad {
         };
         (self.shared, self.ledgers.iter().map(take).collect())
     }
-}
-
-pub async fn connect(endpoints: &[String]) -> Result<RawClient> {
-    let plain = endpoints.iter().map(|url| url.trim_start_matches("http://").to_string()).collect();
-    RawClient::new(plain).await.context("connecting the stock client")
 }

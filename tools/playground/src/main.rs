@@ -7,6 +7,7 @@ mod finish;
 mod load;
 mod play;
 mod probes;
+#[cfg(feature = "real")]
 mod real;
 mod region_count;
 mod schedule;
@@ -19,17 +20,17 @@ mod zones;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use clap::Parser;
 
-pub use arguments::Arguments;
-pub use region_count::{RegionCount, count_regions};
-pub use summary::Summary;
-
+use arguments::Arguments;
 use screen::{Screen, UserInput, stopped};
 
 const REPLICAS: usize = 3;
 
-/// Runs the playground. The exit code is 0 only if every check of the summary passed.
-pub async fn run(arguments: Arguments) -> ExitCode {
+/// The exit code is 0 only if no check of the summary has failed.
+#[tokio::main]
+async fn main() -> ExitCode {
+    let arguments = Arguments::parse();
     let screen = Screen::open();
     let outcome = match UserInput::listen(screen.is_terminal()) {
         Ok(input) => {
@@ -55,28 +56,42 @@ pub async fn run(arguments: Arguments) -> ExitCode {
 
 async fn passes(screen: &Screen, arguments: &Arguments, input: UserInput) -> Result<bool> {
     match &arguments.real {
+        #[cfg(not(feature = "real"))]
+        Some(source) => anyhow::bail!("this build lacks --real. Run: make playground ARGS='--real {source}'"),
+        #[cfg(feature = "real")]
         Some(source) => Box::pin(real::play(screen, arguments, source, input)).await.map(|()| true),
-        None => Ok(Box::pin(whole(screen, arguments, input)).await?.broken().is_empty()),
+        None => Box::pin(whole(screen, arguments, input)).await,
     }
 }
 
-/// Runs all stages, from the start of the cluster to the last line of output.
-async fn whole(screen: &Screen, arguments: &Arguments, input: UserInput) -> Result<Summary> {
+/// Runs all stages, from the start of the cluster to the last line of output. Returns false if a check fails.
+async fn whole(screen: &Screen, arguments: &Arguments, input: UserInput) -> Result<bool> {
     let mut cluster = start::prepare(screen, arguments)?;
     let directory = cluster.directory().display().to_string();
-    let played = match start::bring_up(screen, arguments, &mut cluster).await {
-        Ok(up) => play::play(screen, arguments, input, &mut cluster, up).await,
+    let started = tokio::select! {
+        up = start::bring_up(screen, arguments, &mut cluster) => up.map(Some),
+        () = stopped(input.stops(), 1) => Ok(None),
+    };
+    let played = match started {
+        Ok(Some(up)) => play::play(screen, arguments, input, &mut cluster, up).await.map(Some),
+        Ok(None) => Ok(None),
         Err(error) => Err(error),
     };
-    let broken = played.as_ref().map_or(true, |summary| !summary.broken().is_empty());
+
+    let broken = !played.as_ref().is_ok_and(|summary| summary.iter().all(|it| it.broken().is_empty()));
     if broken || arguments.keep {
         cluster.keep_files();
     }
     finish::stop(screen, &mut cluster).await?;
-    if let Ok(summary) = &played {
-        screen.print("");
-        summary.lines().iter().for_each(|line| screen.print(line));
+    match &played {
+        Ok(Some(summary)) => {
+            screen.print("");
+            summary.lines().iter().for_each(|line| screen.print(line));
+        }
+        Ok(None) => screen.print("stopped during the start; nothing was checked"),
+        Err(_) => {}
     }
+
     let logs = if broken {
         format!("data and logs: {directory} (see the *.log files, or run again with --log-level debug)")
     } else if arguments.keep {
@@ -85,5 +100,5 @@ async fn whole(screen: &Screen, arguments: &Arguments, input: UserInput) -> Resu
         "data and logs are removed (use --keep to keep them)".to_string()
     };
     screen.print(&logs);
-    played
+    played.map(|_| !broken)
 }

@@ -1,29 +1,28 @@
 //! One writer. It chooses operations at random, repeats each write until it succeeds, and checks what it
 //! reads.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
-use tikv_client::{Key, KvPair, RawClient};
 use tokio::time::timeout;
 
 use super::ledger::{KeyContent, KeyLedger};
+use super::raw_client::{Pairs, RawClient};
 use super::{KEYS_EACH, LoadState, WRITERS, shape};
 
-/// Timeout of one attempt of an operation. The stock client has a timeout for requests, but not for its
-/// search for the PD leader.
+/// Timeout of one attempt of an operation.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 const BATCH: usize = 8;
 const FILL_BATCH: usize = 32;
-/// Failures of one such batch before the fill is given up. With the retries of the stock client, this takes
-/// about half a minute.
+/// Failures of one such batch before the fill is given up. With the client's retries, this takes over a
+/// minute.
 const FILL_FAILURES_MAX: u32 = 20;
 /// Keys in the range of a scan, including those of other writers. The range covers several Regions.
 const SCAN_SPAN: u64 = 100;
@@ -146,19 +145,13 @@ impl LoadWriter {
     async fn scan(&mut self, from: u64) {
         let to = (from + SCAN_SPAN).min(KEYS_EACH * WRITERS);
         let range = shape::key(from)..shape::key(to);
-        let pairs = match attempt(async { Ok(self.client.scan(range, SCAN_LIMIT).await?) }).await {
-            Ok(pairs) => pairs,
+        let found = match attempt(self.client.scan(range, SCAN_LIMIT)).await {
+            Ok(found) => found,
             Err(error) => return self.read_failed(&error).await,
         };
-        let mut found = BTreeMap::new();
-        for KvPair(key, value) in pairs {
-            if let Some(number) = shape::key_number(key.as_ref().into()) {
-                found.insert(number, value);
-            }
-        }
         let mine: Vec<u64> = self.ledger().certain(from..=to - 1).map(|(key, _)| key).collect();
         for key in mine {
-            self.compare(key, found.get(&key).map(Vec::as_slice), "a scan");
+            self.compare(key, found.get(&shape::key(key)).map(Bytes::as_ref), "a scan");
         }
         self.shared.operations.fetch_add(1, Ordering::Relaxed);
     }
@@ -201,13 +194,6 @@ pub async fn fill(client: &RawClient, progress: impl Fn(u64)) -> Result<Vec<KeyL
     Ok(ledgers)
 }
 
-/// Writes part number `step` of the tail, from 0.
-pub async fn grow_tail(client: &RawClient, step: u64) -> Result<()> {
-    let numbers = step * shape::TAIL_STEP..(step + 1) * shape::TAIL_STEP;
-    let pairs: Vec<_> = numbers.map(shape::tail).collect();
-    until_ok(async || Ok(client.batch_put(pairs.clone()).await?)).await
-}
-
 /// Repeats a write of the initial fill. Some failures are normal while Regions split, but not
 /// `FILL_FAILURES_MAX` in a row.
 async fn until_ok(write: impl AsyncFn() -> Result<()>) -> Result<()> {
@@ -231,34 +217,22 @@ pub(super) async fn attempt<T>(operation: impl Future<Output = Result<T>>) -> Re
 
 /// Writes `contents`, which are all values or all deletions.
 async fn put_all(client: &RawClient, contents: &[(u64, KeyContent)]) -> Result<()> {
-    let mut pairs: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
-    let mut deletions: Vec<Vec<u8>> = Vec::new();
+    let (mut pairs, mut deletions) = (Pairs::new(), Vec::new());
     for (key, content) in contents {
         match content {
-            KeyContent::Value(number) => pairs.push((shape::key(*key), shape::value(*key, *number))),
+            KeyContent::Value(number) => {
+                drop(pairs.insert(shape::key(*key), shape::value(*key, *number).into()))
+            }
             KeyContent::Absent => deletions.push(shape::key(*key)),
         }
     }
-    match (pairs.len(), deletions.len()) {
-        (1, 0) => {
-            let (key, value) = pairs.remove(0);
-            client.put(key, value).await?;
-        }
-        (0, 1) => client.delete(deletions.remove(0)).await?,
-        (_, 0) => client.batch_put(pairs).await?,
-        (0, _) => client.batch_delete(deletions).await?,
-        (_, _) => bail!("values and deletions in one write"),
-    }
-    Ok(())
+    client.put(&pairs).await?;
+    client.delete(deletions).await
 }
 
 /// Returns the values of `keys` in the same order.
-pub(super) async fn get_all(client: &RawClient, keys: &[u64]) -> Result<Vec<Option<Vec<u8>>>> {
-    if let [key] = keys {
-        return Ok(vec![client.get(shape::key(*key)).await?]);
-    }
-    let pairs = client.batch_get(keys.iter().map(|key| shape::key(*key))).await?;
-    let mut found: BTreeMap<Key, Vec<u8>> =
-        pairs.into_iter().map(|KvPair(key, value)| (key, value)).collect();
-    Ok(keys.iter().map(|key| found.remove(&Key::from(shape::key(*key)))).collect())
+pub(super) async fn get_all(client: &RawClient, keys: &[u64]) -> Result<Vec<Option<Bytes>>> {
+    let keys: Vec<Bytes> = keys.iter().copied().map(shape::key).collect();
+    let mut found = client.get(keys.clone()).await?;
+    Ok(keys.iter().map(|key| found.remove(key)).collect())
 }

@@ -1,12 +1,10 @@
-//! Reads all keys at the end of a run, through the stock client.
+//! Reads all keys at the end of a run.
 
 use std::time::{Duration, Instant};
 
-use tikv_client::RawClient;
-
 use super::ledger::KeyLedger;
 use super::writer::{attempt, get_all};
-use super::{LoadState, WRITERS, shape};
+use super::{LoadState, RawClient, WRITERS, shape};
 
 const CHUNK: usize = 128;
 const PAUSE: Duration = Duration::from_millis(100);

@@ -3,6 +3,8 @@
 //! The keys of all writers alternate over the whole key space, so that every Region has several writers. Each
 //! value has the number of its write and of its key, so that no two writes have the same value.
 
+use bytes::Bytes;
+
 use super::KeyContent;
 
 /// Number of writers. Key `n` belongs to writer `n % WRITERS`.
@@ -12,25 +14,8 @@ pub const KEYS_EACH: u64 = 512;
 /// Bytes per value. With the keys of all writers, this makes several dozen small Regions within a minute.
 const VALUE_BYTES: usize = 1_000;
 
-/// Keys that are added to the tail in one step. The tail lies behind all writers' keys and grows until it is
-/// split off, so that the last Region has no writer's key. See [`WRITERS_END`].
-pub const TAIL_STEP: u64 = 32;
-/// End of the writers' keys. If a scan of the stock client ends within the last Region, the client continues
-/// at the first Region. So scans are checked only up to this key, and only once the last Region begins behind
-/// it.
-pub const WRITERS_END: &[u8] = b"v";
-
-/// Returns the key and value with this number in the tail behind all writers' keys.
-pub fn tail(number: u64) -> (Vec<u8>, Vec<u8>) {
-    (format!("{}{number:08}", String::from_utf8_lossy(WRITERS_END)).into_bytes(), value(number, 0))
-}
-
-pub fn key(number: u64) -> Vec<u8> {
-    format!("user{number:08}").into_bytes()
-}
-
-pub fn key_number(key: &[u8]) -> Option<u64> {
-    std::str::from_utf8(key).ok()?.strip_prefix("user")?.parse().ok()
+pub fn key(number: u64) -> Bytes {
+    format!("user{number:08}").into()
 }
 
 /// Returns the number of a writer's `n`th key.
@@ -60,15 +45,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tail_lies_behind_every_writer() {
-        assert!(key(WRITERS * KEYS_EACH).as_slice() < WRITERS_END);
-        assert!(tail(0).0.as_slice() > WRITERS_END);
-    }
-
-    #[test]
     fn only_the_written_value_of_a_key_is_accepted() {
         let (k, v) = (key_of(3, 17), value(key_of(3, 17), 99));
-        assert_eq!(key_number(&key(k)), Some(k));
         assert_eq!(k % WRITERS, 3);
         assert_eq!(content(k, Some(&v)), Ok(KeyContent::Value(99)));
         assert_eq!(content(k, None), Ok(KeyContent::Absent));

@@ -18,9 +18,9 @@ const BULK: u32 = 100;
 const ID_CLIENTS: usize = 3;
 const IDS: u32 = 7;
 /// Pauses between requests, so that the probes leave enough CPU time to the cluster on a small machine.
-const PAUSE_OF_ONE: Duration = Duration::from_millis(1);
-const PAUSE_OF_BULK: Duration = Duration::from_millis(5);
-const PAUSE_OF_IDS: Duration = Duration::from_millis(50);
+const PAUSE_OF_ONE: Duration = Duration::from_millis(10);
+const PAUSE_OF_BULK: Duration = Duration::from_millis(50);
+const PAUSE_OF_IDS: Duration = Duration::from_millis(200);
 /// Latencies from which the 99th percentile is calculated.
 const TIMES_KEPT: usize = 2_000;
 

@@ -20,6 +20,9 @@ const LEVEL_STEP: f64 = 0.05;
 const BUSY_LEVEL: f64 = 1.25;
 /// A store whose capacity is known gets at most this part of it.
 const CAPACITY_PART: f64 = 0.8;
+/// From this level on, such a store is about at its capacity. Its reports cannot rise further to stand out
+/// from their noise.
+const AT_CAPACITY: f64 = 1.15;
 /// The numbers of periods over which a level can have lasted. Noise explains as much of their mean as the
 /// second number times the usual step between two periods.
 const SPANS: [(usize, f64); 8] =
@@ -154,7 +157,7 @@ impl Record {
             let imbalance = (level - 1.0) * (periods as u64 * PERIOD_S) as f64;
             if (level > even || level < 1.0 / even)
                 && imbalance.abs() >= self.imbalance.map_or(IMBALANCE_MIN, f64::abs)
-                && beyond > steps * self.noise
+                && (beyond > steps * self.noise || self.is_limited && level > AT_CAPACITY)
             {
                 self.imbalance = Some(imbalance);
             }

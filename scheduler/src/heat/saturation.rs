@@ -30,9 +30,7 @@ const SHOWN_PART_MIN: f64 = 0.4;
 /// the store's reads.
 const MISSING_STEPS_MIN: f64 = 4.5;
 const MISSING_PARTS: (f64, f64) = (0.1, 0.25);
-/// A store holds up the cluster only if it got this part of its reads more, and this many times their
-/// standard deviation.
-const HOLDING_PART_MIN: f64 = 0.05;
+/// A store holds up the cluster only if it got this many times the standard deviation of its reads.
 const HOLDING_DEVIATIONS_MIN: f64 = 3.0;
 /// The busiest Regions move first, so their load tends to be overestimated. That cannot explain an excess of
 /// this part of the store's reads.
@@ -185,9 +183,10 @@ impl Saturation {
 
             let before = self.mean(count - MISSING_PERIODS)?;
             let got = (after.moved - before.moved) / after.served;
+            let rise = 1.0 - before.served / after.served;
             let lost = before.total / after.total - 1.0;
-            let least = ((squares / count as f64).sqrt() * HOLDING_DEVIATIONS_MIN).max(HOLDING_PART_MIN);
-            if got.min(lost) > least && lost > got * SHOWN_PART_MIN {
+            let least = ((squares / count as f64).sqrt() * HOLDING_DEVIATIONS_MIN).max(EXCESS_PART_MIN);
+            if got.min(lost) > least && lost > got * SHOWN_PART_MIN && rise < got * SHOWN_PART_MIN {
                 return Some(Shortfall { reads: highest, missing: got * after.served });
             }
         }
@@ -267,6 +266,17 @@ mod tests {
         assert!(has_limit(0.5, 1.8));
         assert!(!has_limit(0.5, 2.0), "the cluster has lost nothing");
         assert!(!has_limit(0.56, 1.8), "the store has kept up");
+    }
+
+    #[test]
+    fn a_job_that_ends_elsewhere_does_not_limit_a_store_that_has_kept_up() {
+        let mut saturation = Saturation::default();
+        for nth in 0..80 {
+            let moved = if nth < 5 { 0.0 } else { 0.05 };
+            let total = if nth < 75 { 2.0 } else { 1.8 };
+            saturation.add(Sample { served: 0.5 + moved, moved, ended: 0.0, total }, Time(nth * 10_000));
+            assert_eq!(saturation.limit(), None);
+        }
     }
 
     #[test]

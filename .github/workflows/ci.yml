@@ -16,6 +16,7 @@ jobs:
         command:
           - .ci/run
           - make rustdoc
+          - make playground ARGS="--seconds 45 --chaos"
           - cargo install --locked cargo-semver-checks && make semver
     runs-on: ubuntu-latest
     timeout-minutes: 60

@@ -75,7 +75,7 @@ pub async fn bring_up(screen: &Screen, arguments: &Arguments, cluster: &mut Clus
     let raw = RawClient::new(&client);
     let ledgers = screen
         .stage("first keys", async |stage| {
-            stage.waits_for("the first region to take writes", Some(cluster.stores()[0].process().log()));
+            stage.waits_for("the stores to accept the first keys", Some(cluster.stores()[0].process().log()));
             let all = KEYS_EACH * WRITERS;
             load::fill(&raw, |done| {
                 let regions = poller.view().regions;

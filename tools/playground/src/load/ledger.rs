@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// Pause before a key is written again after a write with an unknown result. That write may still be on its
-/// way and would overwrite a newer one. Twice the client's request timeout.
+/// way and would overwrite a newer one.
 const QUIET: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -1,12 +1,12 @@
-//! A small client of the stores' raw API. The crate `tikv-client` would add a second gRPC stack to a newcomer's
-//! first build.
+//! A small client of the stores' raw API. The crate `tikv-client` would add a second gRPC stack to a
+//! newcomer's first build.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Error, Result, bail, ensure};
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -16,11 +16,13 @@ use proto::kvrpcpb::{
     Context, KvPair, RawBatchDeleteRequest, RawBatchGetRequest, RawBatchPutRequest, RawScanRequest,
 };
 use proto::tikvpb::tikv_client::TikvClient;
+use tonic::Status;
 use tonic::transport::Channel;
 
-/// A request is repeated after each of these pauses in ms, because PD learns of a split or a new leader a moment
-/// after the store.
+/// A rejected request is repeated after each of these pauses in ms, because PD learns of a split or a new
+/// leader a moment after the store.
 const PAUSES_MS: [u64; 9] = [0, 20, 50, 100, 200, 500, 500, 1_000, 1_000];
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub type Pairs = BTreeMap<Bytes, Bytes>;
 
@@ -109,7 +111,8 @@ impl RawClient {
         Ok(found)
     }
 
-    /// Calls the leaders concurrently, each with its keys, and routes the keys of failed calls anew.
+    /// Calls the leaders concurrently, each with its keys, and routes the keys of rejected calls anew. A call
+    /// without a response is not repeated, because the caller must know that it may still take effect.
     async fn in_regions<T, F: Future<Output = Result<T>>>(
         &self,
         mut keys: Vec<Bytes>,
@@ -133,12 +136,13 @@ impl RawClient {
                     Err(error) => {
                         self.leaders.lock().remove(&start);
                         keys.extend(own);
-                        failure = Some(error);
+                        failure = failure.filter(Error::is::<Status>).or(Some(error));
                     }
                 }
             }
             let Some(error) = failure else { return Ok(results) };
-            tokio::time::sleep(Duration::from_millis(pauses.next().ok_or(error)?)).await;
+            let pause = pauses.next().filter(|_| !error.is::<Status>()).ok_or(error)?;
+            tokio::time::sleep(Duration::from_millis(pause)).await;
         }
     }
 
@@ -171,7 +175,8 @@ impl RawClient {
             return Ok(known.clone());
         }
         let address = self.pd.get_store(store).await?.0.address;
-        let channel = Channel::from_shared(format!("http://{address}"))?.connect_lazy();
+        let channel =
+            Channel::from_shared(format!("http://{address}"))?.timeout(REQUEST_TIMEOUT).connect_lazy();
         Ok(self.stores.lock().entry(store).or_insert(channel).clone())
     }
 }

@@ -18,11 +18,10 @@ use super::{KEYS_EACH, LoadState, WRITERS, shape};
 
 /// Timeout of one attempt of an operation.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(200);
 const BATCH: usize = 8;
-const FILL_BATCH: usize = 32;
-/// Failures of one such batch before the fill is given up. With the client's retries, this takes over a
-/// minute.
+const FILL_BATCH: usize = 128;
+/// Failures of one such batch before the fill is given up.
 const FILL_FAILURES_MAX: u32 = 20;
 /// Keys in the range of a scan, including those of other writers. The range covers several Regions.
 const SCAN_SPAN: u64 = 100;

@@ -71,8 +71,11 @@ async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
     let mut kv = KvClient::new(after);
     let last_key = RangeRequest { key: "/l/15999".into(), ..Default::default() };
     // On a busy machine, the deletions stall the member, and it rejects reads meanwhile.
-    let deleted =
-        async { while !kv.range(last_key.clone()).await.is_ok_and(|it| it.get_ref().count == 0) {} };
+    let deleted = async {
+        while !kv.range(last_key.clone()).await.is_ok_and(|it| it.get_ref().count == 0) {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
     timeout(TIMEOUT, deleted).await.expect("the remaining keys are deleted");
 }
 

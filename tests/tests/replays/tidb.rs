@@ -33,7 +33,7 @@ async fn a_recorded_tidb_runs_on_while_the_leader_is_killed() -> Result<()> {
         let leader = cluster.wait_for_pd_leader().await?;
         let in_the_middle = async {
             while progress.load(Ordering::SeqCst) < kill * part - part / 2 {
-                tokio::time::sleep(Duration::from_millis(1)).await;
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
             cluster.member(leader).kill()
         };

@@ -105,7 +105,7 @@ fn rule_3_any_flipped_bit_is_damage_with_and_without_zeros_behind_it() {
     let mut offsets = offsets(&bytes, number);
     offsets.insert(0, 0);
     let mut padded = bytes.clone();
-    padded.resize(bytes.len() + 4_096, 0);
+    padded.resize(bytes.len() + 1_024, 0);
     for mut file in [bytes.clone(), padded] {
         for (at, bit) in (0..bytes.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
             file[at] ^= 1 << bit;

@@ -17,7 +17,7 @@ jobs:
           - .ci/run
           - make rustdoc
           - make playground ARGS="--seconds 45 --chaos"
-          - cargo install --locked cargo-semver-checks && make semver
+          - cargo install --locked cargo-semver-checks@0.51.0 && make semver
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # `tools/scripts/setup` installs Debian's packages, and some tests mount disks and create network namespaces.

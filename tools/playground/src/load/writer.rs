@@ -220,7 +220,7 @@ async fn put_all(client: &RawClient, contents: &[(u64, KeyContent)]) -> Result<(
     for (key, content) in contents {
         match content {
             KeyContent::Value(number) => {
-                drop(pairs.insert(shape::key(*key), shape::value(*key, *number).into()))
+                pairs.insert(shape::key(*key), shape::value(*key, *number).into());
             }
             KeyContent::Absent => deletions.push(shape::key(*key)),
         }

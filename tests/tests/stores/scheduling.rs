@@ -262,7 +262,8 @@ impl LoadedCluster {
     /// Waits until the Regions meet a condition, and the stores have exactly the replicas and leaders that PD
     /// lists. Then it waits for more writes. Returns the Regions in the order of their keys.
     async fn wait(&self, what: &str, holds: impl Fn(&[PlacedRegion]) -> bool) -> Result<Vec<PlacedRegion>> {
-        let regions = eventually(what, TIMEOUT, async || {
+        // The balance of load needs minutes for the little load that these stores can serve.
+        let regions = eventually(what, 3 * TIMEOUT, async || {
             let listed = self.regions_of_pd().await?;
             ensure!(holds(&listed), "PD lists {listed:?}");
             let held = self.regions_of_stores().await?;

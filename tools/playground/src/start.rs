@@ -1,5 +1,7 @@
 //! Starts the cluster and its load in stages.
 
+use std::time::{Duration, Instant};
+
 use anyhow::Result;
 use input::number_text::grouped;
 use pd_client::Client;
@@ -14,6 +16,12 @@ use super::{REPLICAS, load::KEYS_EACH, load::WRITERS, zones};
 
 /// The usual ports of PD and TiKV.
 const PREFERRED: PreferredPorts = PreferredPorts { pd: 2379, store: 20_160, status: 20_180 };
+
+/// The first keys make at least this many Regions.
+const REGIONS_MIN: usize = 50;
+/// An overloaded machine starts the load after this time, even if the Regions have not settled.
+const SETTLING_MAX: Duration = Duration::from_secs(30);
+const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Everything that runs once all stages are done.
 #[derive(Debug)]
@@ -82,6 +90,21 @@ pub async fn bring_up(screen: &Screen, arguments: &Arguments, cluster: &mut Clus
                 stage.progress(format!("{} of {}, {regions} regions", grouped(done), grouped(all)));
             })
             .await
+        })
+        .await?;
+    screen
+        .stage("regions", async |stage| {
+            stage.waits_for("the regions to split and get their replicas", None);
+            let deadline = Instant::now() + SETTLING_MAX;
+            loop {
+                let view = poller.view();
+                stage.progress(format!("{} of {} complete", view.complete, view.regions));
+                let is_replicated = view.complete == view.regions || arguments.stores < REPLICAS;
+                if view.regions >= REGIONS_MIN && is_replicated || Instant::now() > deadline {
+                    return Ok(());
+                }
+                tokio::time::sleep(POLL_PAUSE).await;
+            }
         })
         .await?;
     let (probes, load) = screen

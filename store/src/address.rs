@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message;
+use raft_core::net::Peers;
 use raft_core::{Destination, Router};
 use tokio::sync::Notify;
 use tracing::{debug, warn};
@@ -33,6 +34,14 @@ impl Addresses {
             self.missing.notify_one();
         }
         found
+    }
+
+    /// Gives the worst of TiKV's network scores to the stores that Raft messages do not reach. PD could not
+    /// learn that from a Region that has no leader.
+    pub fn network_scores(&self, transport: &Peers) -> Vec<(u64, u64)> {
+        let known = self.known.read();
+        let unreachable = known.iter().filter(|(_, address)| transport.is_unreachable(address));
+        unreachable.map(|(store, _)| (store.0, 100)).collect()
     }
 
     /// Replaces all addresses by those of PD's list.

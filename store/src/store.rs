@@ -149,7 +149,7 @@ impl Store {
         lifecycle::restart(&core).await?;
 
         let (creations, to_create) = mpsc::channel(lifecycle::MAX_CREATIONS);
-        let inbound_filter = Arc::new(InboundFilter::new(core.clone(), handle, transport, creations));
+        let inbound_filter = Arc::new(InboundFilter::new(core.clone(), handle, transport.clone(), creations));
         let readiness = Readiness::of(&core);
         let (stop, removed) = (CancellationToken::new(), CancellationToken::new());
         let mut tasks = JoinSet::new();
@@ -171,7 +171,7 @@ impl Store {
         }
         let disk = Disk { directory: config.data_dir.clone(), capacity_bytes: config.capacity_bytes };
         tasks.spawn(readiness::follow(core.clone(), addresses.clone(), readiness, tls));
-        tasks.spawn(addresses.follow(pd.clone()));
+        tasks.spawn(addresses.clone().follow(pd.clone()));
         tasks.spawn(lifecycle::run(core.clone(), pd.clone(), to_create));
         tasks.spawn(splitter::run(core.clone(), pd.clone()));
         tasks.spawn(merger::run(core.clone()));
@@ -179,7 +179,8 @@ impl Store {
         if core.tuning.bucket_bytes.is_some() {
             tasks.spawn(heartbeat::run_buckets(core.clone(), pd.clone()));
         }
-        tasks.spawn(heartbeat::run_store(core.clone(), pd, disk, removed.clone()));
+        let network_scores = move || addresses.network_scores(&transport);
+        tasks.spawn(heartbeat::run_store(core.clone(), pd, disk, network_scores, removed.clone()));
         info!(store = %core.id, address, status = status_address, regions = core.regions.len(), "store serves");
         Ok(Self { core, runtime, tasks, stop, removed, address, status_address, dir })
     }

@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use proto::raftcore::Envelope;
@@ -24,6 +24,8 @@ const IDLE: Duration = Duration::from_secs(60);
 pub(super) struct PeerConnection {
     pub address: String,
     pub queue: Queue,
+    /// The last attempt to connect or send has failed.
+    pub is_broken: AtomicBool,
     /// Latest start that the member at this address has announced, by its own clock. `renewed` wakes
     /// [`PeerConnection::serve`] on each new start.
     started_ns: AtomicU64,
@@ -36,6 +38,7 @@ impl PeerConnection {
         Self {
             address,
             queue: Queue::default(),
+            is_broken: AtomicBool::new(false),
             started_ns: AtomicU64::new(0),
             renewed: Notify::new(),
             shortest_pause: SHORTEST_PAUSE,
@@ -67,6 +70,7 @@ impl PeerConnection {
                         tracing::warn!(address = self.address, %error, "no connection to a Raft peer");
                         logged_error = Some(error);
                     }
+                    self.is_broken.store(true, Ordering::Relaxed);
                     self.give_up_waiting(reports().as_ref());
                     tokio::select! {
                         () = tokio::time::sleep(pause) => pause = (2 * pause).min(LONGEST_PAUSE),
@@ -83,6 +87,7 @@ impl PeerConnection {
         logged_error: &mut Option<GreetError>,
     ) -> Result<(), GreetError> {
         let mut client = connect_admitted(&self.address, handshake).await?;
+        self.is_broken.store(false, Ordering::Relaxed);
         if logged_error.take().is_some() {
             tracing::info!(address = self.address, "the connection to a Raft peer works again");
         }

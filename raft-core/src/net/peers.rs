@@ -66,6 +66,12 @@ impl Peers {
         (connections.iter().map(|connection| connection.queue.len()).max().unwrap_or(0), MAX_MESSAGES)
     }
 
+    /// Whether the last attempt to send to this address has failed. After an idle minute, it is forgotten.
+    pub fn is_unreachable(&self, address: &str) -> bool {
+        let connections = self.connections.lock();
+        connections.get(address).is_some_and(|it| it.is_broken.load(Ordering::Relaxed))
+    }
+
     /// Finds the address, and fills in the context unless the envelope already has one.
     fn address(&self, envelope: &mut Envelope) -> Option<String> {
         let to = envelope.message.as_ref()?.to;

@@ -91,7 +91,13 @@ fn reads_of_regions(core: &StoreCore) -> Vec<PeerStat> {
 
 /// Sends heartbeats until dropped, or until PD responds that the store is a tombstone. Then it cancels
 /// `removed`.
-pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, removed: CancellationToken) {
+pub async fn run(
+    core: Arc<StoreCore>,
+    pd: pd_client::Client,
+    disk: Disk,
+    network_scores: impl Fn() -> Vec<(u64, u64)>,
+    removed: CancellationToken,
+) {
     let start_time = unix_seconds();
     let mut since = start_time;
     let mut version = String::new();
@@ -127,6 +133,7 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, remove
             keys_written: flow.keys_written,
             bytes_read: flow.bytes_read,
             keys_read: flow.keys_read,
+            network_slow_scores: network_scores().into_iter().collect(),
             peer_stats: reads_of_regions(&core),
             interval: Some(TimeInterval { start_timestamp: since, end_timestamp: now }),
             ..StoreStats::default()

@@ -74,6 +74,13 @@ groups:
         annotations:
           summary: The queue {{ $labels.queue }} of {{ $labels.instance }} is nearly full
           description: When it is full, PD refuses requests or stores have to wait. Check the CPU usage of this member.
+      - alert: PdBackupOld
+        expr: pd_backup_age_seconds{job="pd"} > 2 * pd_backup_interval_seconds{job="pd"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: PD {{ $labels.instance }} has missed two scheduled snapshots
+          description: A restore would lose everything since its last one. `pd-ctl status` names the cause.
       - alert: PdPlannerDies
         expr: increase(pd_planner_deaths_total{job="pd"}[10m]) > 0
         labels: {severity: critical}
@@ -96,7 +103,7 @@ groups:
         keep_firing_for: 2m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.code }}: data is at risk in {{ $value }} Regions'
+          summary: '{{ $labels.code }}: data is at risk'
           description: '`pd-ctl status` names the cause. Do not remove the stores that it names.'
       - alert: PdDown
         expr: max by (code) (pd_health_check{job="pd", severity="down"}) > 0

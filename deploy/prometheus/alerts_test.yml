@@ -161,7 +161,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, code: REGION_LAST_REPLICA}
             exp_annotations:
-              summary: 'REGION_LAST_REPLICA: data is at risk in 7 Regions'
+              summary: 'REGION_LAST_REPLICA: data is at risk'
               description: '`pd-ctl status` names the cause. Do not remove the stores that it names.'
       - {eval_time: 1m, alertname: PdDown, exp_alerts: []}
       - {eval_time: 4m, alertname: PdDegraded, exp_alerts: []}
@@ -176,3 +176,16 @@ tests:
           - {labels: '{alertname="PdDegraded", severity="warning"}', value: 1}
           - {labels: '{alertname="PdBlocked", severity="warning"}', value: 1}
           - {labels: '{alertname="PdAttention", severity="info"}', value: 1}
+  - interval: 1m
+    input_series:
+      - {series: 'pd_backup_age_seconds{job="pd", instance="a"}', values: '0+60x200'}
+      - {series: 'pd_backup_interval_seconds{job="pd", instance="a"}', values: '3600+0x200'}
+      - {series: 'pd_backup_age_seconds{job="pd", instance="without-backups"}', values: '0+0x200'}
+      - {series: 'pd_backup_interval_seconds{job="pd", instance="without-backups"}', values: '0+0x200'}
+    alert_rule_test:
+      - {eval_time: 2h, alertname: PdBackupOld, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing", alertname="PdBackupOld"})
+        eval_time: 130m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}

@@ -24,6 +24,10 @@ const STOP_MAX: Duration = Duration::from_millis(500);
 /// that know only this member learn the addresses of the others.
 const SERVE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
 
+/// The same if all others have joined later, because TiKV reads the members only every 10 min or after an
+/// error. Each store sends a heartbeat in this time, and neither tiup nor Kubernetes kills a process so soon.
+const SERVE_AS_LAST_KNOWN: Duration = Duration::from_secs(15);
+
 /// This member can no longer take part in its group. The reason is a refusal or lost entries, not a confirmed
 /// removal.
 #[derive(Debug, thiserror::Error)]
@@ -73,7 +77,8 @@ pub async fn serve(
         served = &mut serving => served,
         reported = &mut membership_end => {
             if matches!(reported.reason, MembershipEndReason::Removed(_)) {
-                sleep(SERVE_AFTER_REMOVAL).await;
+                let is_eldest = pd.members.directory().is_eldest();
+                sleep(if is_eldest { SERVE_AS_LAST_KNOWN } else { SERVE_AFTER_REMOVAL }).await;
             }
             farewell = Some(reported);
             stop.cancel();
@@ -110,7 +115,10 @@ pub async fn serve(
         // The member learned of this only from a refusal or from lost entries, so a person should look at it.
         Some(MembershipEnd {
             text,
-            reason: MembershipEndReason::Removed(RemovalSource::ByRefusal) | MembershipEndReason::EntriesLost,
+            reason:
+                MembershipEndReason::Removed(RemovalSource::ByRefusal)
+                | MembershipEndReason::EntriesLost
+                | MembershipEndReason::Superseded,
         }) => Err(MembershipEnded(text).into()),
         None => Ok(None),
     }

@@ -38,7 +38,7 @@ mod refusal;
 mod region_index;
 mod rules;
 mod schedulers;
-mod stops;
+mod serving;
 mod store_map;
 mod survey;
 
@@ -47,7 +47,7 @@ pub use cluster::{
     SchedulerName, SchedulerState,
 };
 pub use config::{Config, HotBalance, KeyRange, RangeJob, SchedulerSettings, Spread};
-pub use dr_auto_sync::{DataCentre, DrState, DrView};
+pub use dr_auto_sync::{DrOrder, DrState, DrView};
 pub use dump::{BadDump, DumpedInput};
 pub use effect::{
     Action, Command, Effect, OperatorChange, OperatorEvent, PeerChange, PeerChangeKind, SplitPolicy,
@@ -94,9 +94,9 @@ pub use rules::{
     RegionLabel, RegionLabels, RuleError, RuleGroup, RuleName, RulesChange, differences,
 };
 pub use schedulers::MergeObstacle;
-pub use stops::{Absence, StopInput, StopVerdict};
+pub use serving::{Absence, EndangeredRegion, Purpose, Serving, SiteCensus, Sites, StopVerdict, StoreLoss};
 pub use survey::{
     By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, HeatBand, HeatMeasure,
     KeyMap, MapRequest, Outage, REGION_SILENT_MS, RegionCause, RegionProblem, RepairStop, ReportProgress,
-    RuleState, StoreLoss, Survey, SurveyInput, SurveyStore, Survives, Unconfirmed, heat_bands, leaderless_ms,
+    RuleState, Survey, SurveyInput, SurveyStore, Survives, Unconfirmed, heat_bands, leaderless_ms,
 };

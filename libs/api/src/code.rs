@@ -166,6 +166,10 @@ impl fmt::Display for Code {
 }
 
 codes! {
+    SecondGroup, "SECOND_GROUP", AtRisk, "A second PD group runs for this cluster",
+        "A member that is not in this group responds with this cluster's ID, at the URL of a present member or of one from before a recovery. If clients reach both groups, their timestamps are no longer ordered.",
+        "Within 10 s, if the leader can reach it. A group that rehearses a restore reports the real one.",
+        "Stop all members of the group that is [not meant to serve](recovery.md#when-old-members-return), and restart the TiKV and TiDB servers that have used it.";
     RegionNoQuorum, "REGION_NO_QUORUM", AtRisk, "Regions have lost quorum",
         "At least half of a Region's voters are down, so it can serve neither reads nor writes.",
         "Immediately.",
@@ -177,7 +181,7 @@ codes! {
     NoLeader, "NO_LEADER", Down, "PD has no leader",
         "The PD group has no leader, so it allocates no timestamps or IDs and schedules nothing. Clients keep using their cached routes.",
         "As soon as the responding member knows no leader.",
-        "Start the members that the message names until a majority is running, and check that they can reach each other's peer URLs. If leaders keep stepping down, check the members' network and disk latency. `pd-ctl health` works without a leader.";
+        "Start the members that the message names until a majority is running, and check that they can reach each other's peer URLs. If leaders keep stepping down, check the members' network and disk latency. If a majority is lost for good, [continue from a survivor](recovery.md#continue-from-a-survivor).";
     LeaderCutOff, "LEADER_CUT_OFF", Down, "PD's leader is cut off from its clients",
         "Most stores and clients reach a follower but not the leader, so they get no service. The leader transfers leadership to that follower, unless that one is unfit. A leader that still has some clients does so at most once in 5 minutes. Stores and Regions are not judged meanwhile.",
         "After 12 s without a call from those hosts.",
@@ -206,6 +210,10 @@ codes! {
         "A Region has no leader, although a majority of its stores send heartbeats. It can serve neither reads nor writes.",
         "15 to 23 min after this PD leader saw the store of the Region's leader restart or disappear, unless the Region has reported since. Silence alone proves nothing, because an idle Region sends no heartbeat for hours.",
         "Look for failed elections in the logs of its stores, which `pd-ctl why region ID` lists, and restart any store that hangs. If most of its replicas have damaged Raft logs, run `pd-ctl unsafe remove-failed-stores --auto-detect`.";
+    DrWritesBlocked, "DR_WRITES_BLOCKED", Down, "Writes wait for a data centre",
+        "With [DR Auto-Sync](two-data-centres.md), some Regions have a quorum but accept no writes, because they have a working voter in only one data centre.",
+        "As soon as those voters count as disconnected, until the stores have learned the state `async`.",
+        "Bring the named stores back, or wait until PD continues without them. To end the wait early, lower `wait-store-timeout`.";
     RegionShort, "REGION_SHORT", Degraded, "Regions have too few replicas",
         "Regions have fewer healthy replicas than their placement rule requires.",
         "Immediately.",
@@ -297,7 +305,7 @@ codes! {
     DrOutOfSync, "DR_OUT_OF_SYNC", Attention, "The data centres are not in sync",
         "The two data centres of `dr-auto-sync` are not in sync. If the primary is lost now, the secondary may lack acknowledged writes.",
         "Whenever the replication state is not `sync`.",
-        "Start the stores in the secondary data centre and check the network between the two. They then synchronize automatically, and `GET /pd/api/v1/replication_mode/status` shows the progress.";
+        "Start the stores in the secondary data centre, check the network between the two, and end your holds. Delete a store that is lost for good. They then [synchronize automatically](two-data-centres.md).";
     NotBootstrapped, "NOT_BOOTSTRAPPED", Attention, "The cluster is empty",
         "No store has bootstrapped this cluster yet.",
         "Immediately.",
@@ -338,6 +346,10 @@ codes! {
         "A store got more reads, but did not serve more. PD takes that level as its capacity, and moves reads to other stores.",
         "Until the store serves more, or for 30 min after it has last been at that level.",
         "Check the store's CPU, disk and quotas. If it is simply smaller than the others, lower its leader weight with `pd-ctl store weight`.";
+    GcUnconfirmed, "GC_UNCONFIRMED", Attention, "A service may need data that is gone",
+        "A barrier dates from before a recovery. The lost group may have collected garbage beyond it, in which case that backup or changefeed reads incomplete data.",
+        "Until the barrier has passed the time of the recovery, or the GC safe point has advanced.",
+        "Compare the time in the message with `tikv_gc_safe_point` in TiDB's table `mysql.tidb`. If the safe point is later, start that backup or changefeed afresh.";
     GcHeldBack, "GC_HELD_BACK", Attention, "Garbage collection is held back",
         "A transaction or a service, such as a backup or changefeed, still needs an old snapshot. Stores keep every version since then, so disks fill up and reads slow down.",
         "When that snapshot is older than 24 h, or when a GC record cannot be read.",

@@ -9,11 +9,15 @@ pub struct StopCheck {
     /// True if every Region keeps its quorum without these stores and those on hold, and PD without its
     /// members on their hosts.
     pub ok: bool,
+    /// True if the stores may stop as soon as DR Auto-Sync has made way for their hold. That takes two
+    /// heartbeats of each store.
+    #[serde(default)]
+    pub awaits_dr_state: bool,
     /// The result in one sentence.
     pub summary: String,
     /// The selected stores.
     pub stores: Vec<u64>,
-    /// Regions that would lose their quorum.
+    /// Regions that would lose their quorum, their writes, or all of several learners.
     pub endangered: u64,
     /// One sentence for each of the first few of these Regions.
     pub reasons: Vec<String>,
@@ -30,6 +34,9 @@ pub struct Hold {
     /// The selector of the request. Stores that have matched it only later are not on hold.
     pub selector: String,
     pub stores: Vec<u64>,
+    /// Those that had failed before they were put on hold. Their absence does not count as maintenance.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<u64>,
     /// In ms since 1970.
     pub since_ms: u64,
     /// In ms since 1970.

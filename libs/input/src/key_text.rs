@@ -47,6 +47,16 @@ impl Table {
     /// The first key of the table, in the form of Region keys.
     #[must_use]
     pub fn start_key(self) -> Vec<u8> {
+        self.key_with(b"")
+    }
+
+    /// The key at which its rows begin, after its indexes.
+    #[must_use]
+    pub fn rows_key(self) -> Vec<u8> {
+        self.key_with(b"_r")
+    }
+
+    fn key_with(self, suffix: &[u8]) -> Vec<u8> {
         let mut key = Vec::new();
         if let Some(keyspace) = self.keyspace {
             key.push(b'x');
@@ -54,6 +64,7 @@ impl Table {
         }
         key.push(b't');
         key.extend((self.id.cast_unsigned() ^ SIGN).to_be_bytes());
+        key.extend(suffix);
         encode(&key)
     }
 

@@ -67,7 +67,7 @@ impl AppState {
             stop.clone(),
         ));
         tokio::spawn(access.clone().follow(stop.clone()));
-        tokio::spawn(keep_dr_state_file(pd.kv.clone(), pd.config.data_dir.clone(), stop.clone()));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(keep_dr_state_file(Arc::clone(&pd))));
         tokio::spawn(stop.clone().run_until_cancelled_owned(keep_backups(Arc::clone(&pd))));
         tokio::spawn(middleware.clone().follow(stop.clone()));
         if let Some(shadow) = &pd.shadow {

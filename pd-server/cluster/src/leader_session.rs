@@ -344,6 +344,21 @@ impl LeaderSession {
         }
     }
 
+    /// Makes sure that all later IDs are above `last`. BR repeats this step if it has to begin a restore
+    /// again.
+    pub async fn skip_ids(&self, last: u64) -> Result<(), IdError> {
+        match self.raise_ids(last, Vec::new()).await {
+            Err(IdError::NotAbove { .. }) => {
+                if let Ok(cluster) = self.cluster() {
+                    // This fails only if the planner has ended, together with its reserved IDs.
+                    let _ = cluster.plan(move |planner, _| planner.use_ids_above(last)).await;
+                }
+                Ok(())
+            }
+            raised => raised.map(drop),
+        }
+    }
+
     /// Raises the last reserved ID for a tool that has used IDs of its own choice, if the conditions hold.
     /// All later IDs are above it.
     pub async fn raise_ids(&self, to: u64, conditions: Vec<Compare>) -> Result<TxnResult, IdError> {

@@ -8,6 +8,8 @@
 //! raft/        the Raft log
 //! state/       the replicated state
 //! DR_STATE     the state of two data centres, for people
+//! FORCED       `--force-new-cluster` has had its effect
+//! SUPERSEDED   why this member must not start: a recovered group has taken the place of its own
 //! member/wal/  a seal that keeps tikv/pd out; start scripts of deployment tools look for the directory
 //! ```
 //! The member's Raft ID is chosen at random when the directory is created, together with the directory's
@@ -15,6 +17,7 @@
 //! back with a new ID, and cannot cast a second vote in place of its old one (rule 3).
 
 mod conversion;
+mod new_group;
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
@@ -33,6 +36,8 @@ pub const HOT_HISTORY: &str = "hot-regions.log";
 /// For most requests, and for frequent ones.
 pub const AUDIT_LOGS: [&str; 2] = ["audit.log", "audit_keys.log"];
 
+pub const FORCED: &str = "FORCED";
+const SUPERSEDED: &str = "SUPERSEDED";
 const LOCK: &str = "LOCK";
 const RECORD: &str = "member.json";
 const RECORD_DRAFT: &str = "member.json.draft";
@@ -115,6 +120,12 @@ pub enum DataDirError {
         path.display()
     )]
     LogLost { path: PathBuf, name: String },
+    #[error(
+        "{reason}, so this member must not serve. To add it to that group, start it with an empty --data-dir and \
+         --join. If the recovery was a mistake, stop that group and delete {}",
+        path.display()
+    )]
+    Superseded { path: PathBuf, reason: String },
 }
 
 impl DataDirError {
@@ -134,6 +145,7 @@ impl DataDirError {
             | Self::Removed { .. }
             | Self::EntriesLost { .. }
             | Self::HalfJoined { .. }
+            | Self::Superseded { .. }
             | Self::LogLost { .. } => true,
         }
     }
@@ -159,6 +171,9 @@ pub struct MemberRecord {
     /// The log lacks entries that this member had acknowledged, so it must never take part again (rule 3).
     #[serde(default, skip_serializing_if = "is_false")]
     pub entries_lost: bool,
+    /// `--force-new-cluster` has begun to change the log, so the next start must finish its work.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub forcing: bool,
     /// Versions without encryption reject a record with this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<StoredSecrets>,
@@ -243,6 +258,9 @@ impl DataDir {
         }
         if record.removed {
             return Err(DataDirError::Removed { path: path.to_path_buf(), name: record.name });
+        }
+        if let Ok(reason) = fs::read_to_string(path.join(SUPERSEDED)) {
+            return Err(DataDirError::Superseded { path: path.join(SUPERSEDED), reason });
         }
         if record.entries_lost {
             return Err(DataDirError::EntriesLost {
@@ -423,6 +441,7 @@ fn draw(name: &str) -> MemberRecord {
         joins: false,
         removed: false,
         entries_lost: false,
+        forcing: false,
         encryption: None,
         converting: false,
     }

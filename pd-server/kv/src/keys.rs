@@ -329,6 +329,22 @@ impl Keys {
         self.under(HANDED_BACK)
     }
 
+    /// Exists in a group that has begun with the records of a lost one: JSON [`crate::restore::Recovery`].
+    pub fn recovery(&self) -> Bytes {
+        self.under("recovery/start")
+    }
+
+    /// Prefix of the records of that group's members. Their IDs follow it.
+    pub fn former_members(&self) -> Bytes {
+        self.under("recovery/member/")
+    }
+
+    /// The key under which a snapshot keeps this record, if it is that of a member.
+    pub(crate) fn as_former_member(&self, key: &[u8]) -> Option<Vec<u8>> {
+        let id = key.strip_prefix(self.members().as_ref()).filter(|id| !id.contains(&b'/'))?;
+        Some([&self.former_members(), id].concat())
+    }
+
     /// Prefix of the records of clients' leases. tikv/pd does not have these keys, because etcd keeps its
     /// leases elsewhere.
     pub fn leases(&self) -> Bytes {
@@ -486,6 +502,7 @@ impl Keys {
             self.member_name(""),
             self.removed_members(),
             self.leases(),
+            self.under("recovery/"),
             self.under("switch/"),
         ];
         key == CLUSTER_ID || key == self.leader() || roots.iter().any(|root| key.starts_with(root))

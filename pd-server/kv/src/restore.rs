@@ -3,21 +3,24 @@
 //!
 //! The old group went on after the snapshot. So IDs and revisions continue far above those of the snapshot,
 //! and scheduling is halted until somebody has compared the stores and the configuration with the cluster.
+//! `--force-new-cluster` takes the same path with a snapshot of the survivor, but does not halt.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use api::{IDS_SKIPPED, RESTORED_FILE, SnapshotReader, continue_above};
 use bytes::Bytes;
 use disk::Cipher;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tracing::{info, warn};
 
 use crate::encryption::Encryption;
 use crate::keys::{self, Keys};
-use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
+use crate::state::{BOUND_AHEAD_NS, KvError, Op, Revision, StateView, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 use crate::wall_clock;
 
 /// Number of revisions to skip if the clock is of no use, so that clients do not wait for a revision of the
@@ -25,6 +28,30 @@ use crate::wall_clock;
 const REVISIONS_SKIPPED: u64 = 1_000_000_000;
 /// Highest revision of a snapshot. etcd's API has signed revisions, and the new group needs room above it.
 const REVISION_MAX: u64 = 1 << 62;
+
+/// A survivor's state counts as an outdated snapshot after a day, because few outages last that long.
+const SURVIVOR_AGE_NS_MAX: u64 = 24 * 3_600 * 1_000_000_000;
+
+/// The record of a group that has taken the place of a lost one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    /// In ms since 1970.
+    pub at_ms: u64,
+    /// The records were current enough to believe that their GC barriers have held.
+    pub trusts_barriers: bool,
+}
+
+impl Recovery {
+    /// Returns the record with its revision, which no copied record exceeds.
+    pub fn read(view: &StateView, keys: &Keys) -> Result<Option<(Self, Revision)>, KvError> {
+        let found = view.get(&keys.recovery())?;
+        Ok(found.and_then(|it| Some((serde_json::from_slice(&it.value).ok()?, it.mod_revision))))
+    }
+
+    pub fn encode_now(trusts_barriers: bool) -> Bytes {
+        json!(Self { at_ms: wall_clock::now_ms(), trusts_barriers }).to_string().into()
+    }
+}
 
 /// A snapshot in the data directory of a new group.
 #[derive(Debug)]
@@ -35,6 +62,10 @@ pub struct RestoredSnapshot {
     pub records: u64,
     /// The bound of timestamps, in nanoseconds of wall time.
     pub bound_ns: u64,
+    pub is_of_survivor: bool,
+    pub halts_scheduling: bool,
+    /// The records of the old group's members. Files of version 1.0 and of `pd-ctl recover` have none.
+    pub members: Vec<Bytes>,
     cipher: Cipher,
     /// Records with other values than in the file.
     adapted: BTreeMap<Bytes, Bytes>,
@@ -85,12 +116,22 @@ impl RestoredSnapshot {
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         let keys = Keys::new(head.cluster_id);
-        let of_interest =
-            [keys.cluster(), keys.timestamp(), keys.alloc_id(), keys.keyspace_alloc_id(), keys.config()];
+        let of_interest = [
+            keys.cluster(),
+            keys.timestamp(),
+            keys.alloc_id(),
+            keys.keyspace_alloc_id(),
+            keys.config(),
+            keys.recovery(),
+            keys.dr_auto_sync(),
+        ];
+        let (former, mut members) = (keys.former_members(), Vec::new());
         let mut found = BTreeMap::new();
         while let Some((key, value)) = next_record(&mut reader, &cipher)? {
             if of_interest.iter().any(|known| *known == key) {
                 found.insert(Bytes::from(key), Bytes::from(value));
+            } else if key.starts_with(&former) {
+                members.push(value.into());
             }
         }
         if !found.contains_key(&keys.cluster()) {
@@ -100,13 +141,26 @@ impl RestoredSnapshot {
             ));
         }
         let mut adapted = BTreeMap::from(skip_ids(&keys, &found)?);
-        adapted.insert(keys.config(), halted(found.get(&keys.config())));
+        let (is_of_survivor, bound_ns) = (found.contains_key(&keys.recovery()), bound_ns(&keys, &found)?);
+        let is_current = is_of_survivor && now_ns().saturating_sub(bound_ns) < SURVIVOR_AGE_NS_MAX;
+        adapted.insert(keys.recovery(), Recovery::encode_now(is_current));
+        let dr_state = found.get(&keys.dr_auto_sync()).and_then(|state| no_longer_in_sync(state, bound_ns));
+        adapted.extend(dr_state.map(|state| (keys.dr_auto_sync(), state)));
+        if is_current {
+            // The old leader may have served a moment ago, with a bound that this member has not received.
+            adapted.insert(keys.timestamp(), keys::encode_be(bound_ns.max(now_ns() + BOUND_AHEAD_NS)));
+        } else {
+            adapted.insert(keys.config(), halted(found.get(&keys.config())));
+        }
         Ok(Self {
             path,
             cluster_id: head.cluster_id,
             revision: Revision(head.revision),
             records: reader.records(),
-            bound_ns: bound_ns(&keys, &found)?,
+            bound_ns,
+            is_of_survivor,
+            halts_scheduling: !is_current,
+            members,
             cipher,
             adapted,
         })
@@ -228,6 +282,16 @@ fn number(records: &BTreeMap<Bytes, Bytes>, key: &Bytes) -> io::Result<u64> {
     })
 }
 
+/// Replaces a state of DR Auto-Sync that promises all writes in DR, because the old group may have left it
+/// since.
+fn no_longer_in_sync(record: &[u8], bound_ns: u64) -> Option<Bytes> {
+    let old: Value = serde_json::from_slice(record).ok()?;
+    let copied = UNIX_EPOCH + Duration::from_nanos(bound_ns.saturating_sub(BOUND_AHEAD_NS).min(now_ns()));
+    let last_sync = humantime::format_rfc3339_millis(copied).to_string();
+    let new = json!({"state": "sync_recover", "state_id": old["state_id"], "last_sync": last_sync});
+    (old["state"] == "sync" || old["state"] == "async_wait").then(|| new.to_string().into())
+}
+
 /// The configuration with `halt-scheduling`. Otherwise the planner would immediately remove replicas, for
 /// example because the snapshot is older than a higher `max-replicas` or than some stores. A damaged
 /// configuration is reported where it is read.
@@ -347,5 +411,14 @@ mod tests {
         bytes.pop();
         std::fs::write(&path, bytes).unwrap();
         assert!(refused(&cut).contains("it was cut"));
+    }
+
+    #[test]
+    fn a_copy_of_the_state_sync_holds_only_for_its_own_time() {
+        let adapted = no_longer_in_sync(br#"{"state":"sync","state_id":7}"#, 63_000_000_000).unwrap();
+        let expected =
+            json!({"state": "sync_recover", "state_id": 7, "last_sync": "1970-01-01T00:01:00.000Z"});
+        assert_eq!(serde_json::from_slice::<Value>(&adapted).unwrap(), expected);
+        assert_eq!(no_longer_in_sync(br#"{"state":"async","state_id":7}"#, 0), None);
     }
 }

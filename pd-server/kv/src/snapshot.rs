@@ -1,14 +1,17 @@
 //! Encodes the newest version of each key as a snapshot file, from which [`restore`](crate::restore) starts a
 //! new group. `api::SnapshotEncoder` describes the format.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 
 use api::{ClusterKeys, SnapshotEncoder, SnapshotHead};
 use disk::Cipher;
 
 use crate::data_dir::DataDir;
 use crate::keys::Keys;
-use crate::state::{KeyRange, Kv, KvError, PageLimit, Phase, Revision};
+use crate::state::{KeyRange, KvError, PageLimit, Phase, Revision, StateView};
 
 /// Limit for one part.
 const PAGE: PageLimit = PageLimit { keys: 10_000, bytes: 1 << 20 };
@@ -29,7 +32,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// One of the first records cannot be encoded.
-    pub fn begin(kv: &Kv, cluster_id: u64, kept_by: Option<&DataDir>) -> Result<Self, KvError> {
+    pub fn begin(kv: &StateView, cluster_id: u64, kept_by: Option<&DataDir>) -> Result<Self, KvError> {
         let (phase, revision) = (kv.phase(), kv.revision());
         let head = SnapshotHead { cluster_id, revision: revision.0 };
         let secrets = kept_by.and_then(|dir| dir.record().encryption);
@@ -68,17 +71,39 @@ impl Snapshot {
         self.revision
     }
 
+    /// Marks this as the newest state that is left of the group, so that its settings and barriers are
+    /// trusted.
+    pub fn of_survivor(mut self) -> Result<Self, KvError> {
+        self.add(&self.keys.recovery(), b"")?;
+        Ok(self)
+    }
+
+    /// Writes and syncs a file that only its owner can read, because the state can contain clients' secrets.
+    pub fn save(self, kv: &StateView, path: &Path) -> io::Result<()> {
+        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        let mut rest = Some(self);
+        while let Some(snapshot) = rest {
+            let part;
+            (part, rest) = snapshot.next_part(kv).map_err(io::Error::other)?;
+            file.write_all(&part)?;
+        }
+        file.sync_all()
+    }
+
     /// Reads the next part from the disk, and returns it with the rest of the snapshot, if there is any.
     ///
     /// # Errors
     /// The disk fails, or the revision has been compacted meanwhile.
-    pub fn next_part(mut self, kv: &Kv) -> Result<(Vec<u8>, Option<Self>), KvError> {
+    pub fn next_part(mut self, kv: &StateView) -> Result<(Vec<u8>, Option<Self>), KvError> {
         let kvs = kv.first(&self.rest, PAGE, self.revision)?;
         let Some(last) = kvs.last() else { return Ok((self.encoder.finish(), None)) };
-        // Leases end with their group, and the new group has its own members.
+        // Leases end with their group, and the new group needs the members only to shut them out.
+        let is_for_tikv_pd = matches!(kv.phase(), Phase::HandedBack(_));
         for kv in &kvs {
             if kv.lease == 0 && !self.keys.is_of_this_group(&kv.key) {
                 self.add(&kv.key, &kv.value)?;
+            } else if let Some(key) = self.keys.as_former_member(&kv.key).filter(|_| !is_for_tikv_pd) {
+                self.add(&key, &kv.value)?;
             }
         }
         self.rest.start = KeyRange::single(last.key.clone()).end.unwrap_or_default();

@@ -1,8 +1,8 @@
 //! Writes a snapshot of this member's state into `backup.dir` at an interval, and deletes the oldest ones.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -47,10 +47,19 @@ pub async fn keep_backups(pd: Arc<Pd>) {
             continue;
         };
         let (backups, kv) = (Backups::new(config, cluster_id, &pd.config.name), pd.kv.clone());
-        let data_dir = Arc::clone(&pd.members.directory().data_dir);
+        let directory = Arc::clone(pd.members.directory());
         let now = UNIX_EPOCH + Duration::from_millis(pd.clock.record_ms());
-        let mut attempt =
-            pin!(pd.limits.low_priority().spawn_blocking(move || backups.update(&kv, &data_dir, now)));
+        directory.last_backup.lock().get_or_insert(now);
+        let update = move || {
+            let updated = backups.update(&kv, &directory.data_dir, now);
+            if let Some((newest, _)) =
+                backups.list(now).unwrap_or_default().pop().filter(|(at, _)| *at <= now)
+            {
+                *directory.last_backup.lock() = Some(newest);
+            }
+            updated
+        };
+        let mut attempt = pin!(pd.limits.low_priority().spawn_blocking(update));
         let done = match timeout(HANGS_AFTER, &mut attempt).await {
             Ok(done) => done,
             Err(_elapsed) => {
@@ -67,6 +76,12 @@ pub async fn keep_backups(pd: Arc<Pd>) {
         );
         sleep(done.unwrap_or(config.interval).min(PAUSE_MAX)).await;
     }
+}
+
+/// The age of this member's newest scheduled snapshot, or the time for which it has tried to write its first.
+pub fn backup_age(pd: &Pd) -> Option<Duration> {
+    let last = (*pd.members.directory().last_backup.lock())?;
+    Some((UNIX_EPOCH + Duration::from_millis(pd.clock.record_ms())).duration_since(last).unwrap_or_default())
 }
 
 /// The snapshots of one member. Their names hold the cluster and the member, so members can share a
@@ -111,15 +126,7 @@ impl Backups {
     }
 
     fn write(&self, kv: &Kv, data_dir: &DataDir, path: &Path) -> io::Result<()> {
-        // The state can contain secrets of clients.
-        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        let mut rest = Some(Snapshot::begin(kv, self.cluster_id, Some(data_dir)).map_err(io::Error::other)?);
-        while let Some(snapshot) = rest {
-            let part;
-            (part, rest) = snapshot.next_part(kv).map_err(io::Error::other)?;
-            file.write_all(&part)?;
-        }
-        file.sync_all()
+        Snapshot::begin(kv, self.cluster_id, Some(data_dir)).map_err(io::Error::other)?.save(kv, path)
     }
 
     fn path(&self, at: SystemTime) -> PathBuf {

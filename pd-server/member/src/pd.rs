@@ -12,7 +12,7 @@ use pd_kv::PD_GROUP;
 use pd_kv::data_dir::DataDir;
 use pd_kv::keys::{self, Keys};
 use pd_kv::restore::RestoredSnapshot;
-use pd_kv::state::{Kv, Machine, Revision, StateView};
+use pd_kv::state::{Kv, Revision, StateView};
 use pd_kv::term::Term;
 use pd_limits::{Limits, SideRuntime};
 use pd_records::config::{Config, ReplicatedConfig};
@@ -34,6 +34,7 @@ use tracing::{debug, info, warn};
 use crate::leadership::{Leadership, lease_holds};
 use crate::listen::PeerListeners;
 use crate::membership::discovery::keep_up;
+use crate::membership::other_group::check_restore;
 use crate::membership::raft_directory::RaftDirectory;
 use crate::migration::fence::{self, Taker};
 use crate::migration::in_place::{self, Replaced};
@@ -44,7 +45,7 @@ use crate::migration::{Migration, encryption, keep_out};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
 use crate::startup::clock_check::Facts;
 use crate::startup::joining::look_before_joining;
-use crate::startup::{begin, catch_up};
+use crate::startup::{begin, catch_up, force, open_state};
 use crate::{ClusterService, MemberDirectory, Members, Membership, StartError, Waiting, region_sync};
 
 /// A running member, as the services use it.
@@ -144,12 +145,10 @@ impl Pd {
         }
         let facts = Facts::of(&config.data_dir);
         let data_dir = Arc::new(open_data_dir(&config).await?);
+        force::follow_flag(&config, &data_dir, waiting).await?;
         let (regions, regions_thread) = Regions::start(data_dir.path(), data_dir.space())?;
-        let (state, space) = (data_dir.state(), data_dir.space().clone());
-        // This blocks: it waits for space on a full disk, and converts a state of format 1.
-        let opened = tokio::task::spawn_blocking(move || Machine::open(state, &space)).await;
-        let (machine, view) = opened.map_err(io::Error::other)?.map_err(StartError::of_state)?;
-        if let Some(replaced) = replaced {
+        let (machine, view) = open_state(&data_dir).await?;
+        if let Some(replaced) = replaced.filter(|_| !config.data_dir.join(api::RESTORED_FILE).exists()) {
             replaced.check_place(&config, &view, waiting).await?;
         }
         let clock = Arc::new(clock);
@@ -362,7 +361,10 @@ impl Running {
 
 /// Checks that the cluster of tikv/pd can be taken over, if the command line asks for it.
 async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartError> {
-    restored(config, clock).await?;
+    force::check_new_directory(config)?;
+    if let Some(snapshot) = restored(config, clock).await? {
+        check_restore(config, &snapshot).await?;
+    }
     if let Some(url) = &config.adopt {
         fence::check(url, &config.tls).await?;
     }
@@ -428,7 +430,7 @@ async fn restored(config: &Config, clock: &WallClock) -> Result<Option<Arc<Resto
     let (path, encryption) = (config.data_dir.clone(), config.encryption.clone());
     let found = tokio::task::spawn_blocking(move || RestoredSnapshot::find(&path, &encryption));
     let Some(found) = found.await.map_err(io::Error::other)?? else { return Ok(None) };
-    if config.initial_cluster.len() > 1 || !config.join.is_empty() {
+    if !found.is_of_survivor && (config.initial_cluster.len() > 1 || !config.join.is_empty()) {
         let reason = format!(
             "{}: a group is restored by one member; start it without join and with only itself in \
              initial-cluster, then let the others join it",
@@ -518,7 +520,8 @@ mod tests {
         };
         let config = Config::load(&flags).unwrap();
         let data_dir = Arc::new(DataDir::open(&dir.path().join("data"), &config.name).unwrap());
-        let (_machine, view) = Machine::open(dir.path().join("state"), &Arc::default()).unwrap();
+        let (_machine, view) =
+            pd_kv::state::Machine::open(dir.path().join("state"), &Arc::default()).unwrap();
         let directory = MemberDirectory::new(&config, data_dir, view, Arc::default());
         let own = directory.own().id.0;
         let alone = |voters: Vec<u64>, learners: Vec<u64>| {

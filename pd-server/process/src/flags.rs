@@ -95,8 +95,9 @@ pub struct Flags {
     #[arg(long, value_name = "URL")]
     pub shadow: Option<String>,
 
-    /// A flag of tikv/pd that is always rejected
-    #[arg(long, hide = true)]
+    /// Continue as the only member, with all its state, after a majority was lost for good. Use it on one
+    /// member only. It counts once, so later starts may keep it
+    #[arg(long)]
     pub force_new_cluster: bool,
 
     /// Minimum log level: debug, info, warn or error [default: info]

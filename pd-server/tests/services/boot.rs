@@ -67,11 +67,13 @@ async fn tools_mark_a_restore_and_raise_ids() {
     assert_eq!(server.http("POST", "/pd/api/v1/admin/cluster/markers/other").await.0, 404);
 
     assert_eq!(raise(json!("5000")).await, (200, String::new()));
+    for reached in ["5000", "4000"] {
+        assert_eq!(raise(json!(reached)).await.0, 200, "BR repeats the step");
+    }
     let alloc = pdpb::AllocIdRequest { header: pd.header(), count: 1 };
     let id = pd.client.alloc_id(alloc).await.unwrap().into_inner().id;
     assert!(id > 5000, "{id}");
     for (id, words) in [
-        (json!("4000"), "can only rise"),
         (json!(u64::MAX.to_string()), "too few IDs"),
         (json!("many"), "not a number"),
         (json!(6000), "as text"),

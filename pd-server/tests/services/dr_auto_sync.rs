@@ -1,4 +1,4 @@
-//! Tests DR Auto-Sync. The test plays one store in each data centre.
+//! Tests DR Auto-Sync. The test plays the stores.
 
 use proto::replication_modepb::{
     DrAutoSyncState, RegionReplicationState, RegionReplicationStatus, ReplicationStatus,
@@ -22,14 +22,14 @@ struct TwoDataCentres {
 }
 
 impl TwoDataCentres {
-    /// Registers a store in both data centres, with one Region on both, and an empty store 9 in the primary.
+    /// Registers one Region with two voters in the primary and one on store 2 in DR, and an empty store 9.
     async fn start(mut pd: PdConnection) -> Self {
         bootstrap(&mut pd).await;
-        for (id, dc) in [(1, "a"), (2, "b"), (9, "a")] {
+        for (id, dc) in [(1, "a"), (2, "b"), (3, "a"), (9, "a")] {
             pd.put_store(store(id, &[("dc", dc)])).await;
         }
         let peer = |id| metapb::Peer { id: id + 2, store_id: id, ..Default::default() };
-        let region = metapb::Region { peers: vec![peer(1), peer(2)], ..region(2, "", "", 2) };
+        let region = metapb::Region { peers: vec![peer(1), peer(2), peer(3)], ..region(2, "", "", 2) };
         Self { heartbeats: Heartbeats::open(&mut pd).await, pd, region, state_id: 0 }
     }
 
@@ -71,11 +71,11 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     let mut stores = TwoDataCentres::start(server.connect().await).await;
     let (status, text) = server.http_json("POST", CONFIG, &json!({"replication-mode": "dr-auto-sync"})).await;
     assert_eq!(status, 200, "the mode may be selected first: {text}");
-    // The numbers of replicas are not set, so they follow from the default rule: 2 in primary and 1 in DR.
+    // The numbers of replicas are outdated.
     let config = json!({
         "replication-mode": "dr-auto-sync",
         "dr-auto-sync": {
-            "label-key": "dc", "primary": "a", "dr": "b",
+            "label-key": "dc", "primary": "a", "dr": "b", "primary-replicas": 3, "dr-replicas": 2,
             "wait-store-timeout": "2s", "pause-region-split": "true",
         },
     });
@@ -83,14 +83,14 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     assert_eq!(status, 200, "{text}");
     let (status, text) = server.http_json("POST", CONFIG, &json!({"dr-auto-sync": {"label-key": ""}})).await;
     assert!(status == 400 && text.contains("needs label-key"), "{status} {text}");
-    stores.reach(&[1, 2], DrAutoSyncState::Sync).await;
+    stores.reach(&[1, 2, 3], DrAutoSyncState::Sync).await;
 
-    stores.reach(&[1], DrAutoSyncState::Async).await;
+    stores.reach(&[1, 3], DrAutoSyncState::Async).await;
     // TiKV sends Raft messages only to the available stores, so the empty store must be one of them.
     let deadline = Deadline::start();
     loop {
-        stores.reach(&[1], DrAutoSyncState::Async).await;
-        if stores.heartbeat(9).await.unwrap().dr_auto_sync.unwrap().available_stores == [1, 9] {
+        stores.reach(&[1, 3], DrAutoSyncState::Async).await;
+        if stores.heartbeat(9).await.unwrap().dr_auto_sync.unwrap().available_stores == [1, 3, 9] {
             break;
         }
         deadline.pause("the empty store does not become available").await;
@@ -104,8 +104,13 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     let file = server.data_dir().join("DR_STATE");
     let is_async = || std::fs::read_to_string(&file).is_ok_and(|text| text.contains(r#""state":"async""#));
     until("the file has the state", is_async).await;
+    let written: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    assert!(written["as_of"].is_string() && written["last_sync"].is_string(), "{written}");
 
-    stores.reach(&[1, 2], DrAutoSyncState::Sync).await;
+    stores.reach(&[1, 2, 3], DrAutoSyncState::Sync).await;
+    for swap in [json!({"primary": "b"}), json!({"dr": "a"})] {
+        assert_eq!(server.http_json("POST", CONFIG, &json!({"dr-auto-sync": swap})).await.0, 200);
+    }
     let (status, text) = server.http_json("POST", CONFIG, &json!({"replication-mode": "majority"})).await;
     assert_eq!(status, 200, "{text}");
     until("the file is removed", || !file.exists()).await;

@@ -10,13 +10,25 @@ use crate::model::{PeerId, RegionId, Time};
 
 #[derive(Debug, Default)]
 pub(crate) struct MissedPeers {
-    /// The missed peers of each Region, and when the planner first heard of each.
-    since: BTreeMap<RegionId, Vec<(PeerId, Time)>>,
+    since: BTreeMap<RegionId, Missed>,
     /// The peers that all reports have missed for `max-store-down-time`.
     confirmed: Arc<BTreeSet<PeerId>>,
 }
 
+#[derive(Debug)]
+struct Missed {
+    /// With the time at which the planner first heard of each.
+    peers: Vec<(PeerId, Time)>,
+    last_report: Time,
+}
+
 impl MissedPeers {
+    /// The time in ms between the first and the last report that has missed each peer.
+    pub fn durations(&self) -> impl Iterator<Item = (PeerId, u64)> {
+        let regions = self.since.values();
+        regions.flat_map(|it| it.peers.iter().map(|(peer, since)| (*peer, it.last_report.ms_since(*since))))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.since.is_empty()
     }
@@ -28,7 +40,7 @@ impl MissedPeers {
     /// Records the peers that the newest report of a Region misses. Returns true if this confirms the loss of
     /// one.
     pub fn report(&mut self, region: RegionId, missed: &[PeerId], limit_ms: u64, now: Time) -> bool {
-        let mut known = self.since.remove(&region).unwrap_or_default();
+        let mut known = self.since.remove(&region).map(|it| it.peers).unwrap_or_default();
         for (back, _) in known.extract_if(.., |(peer, _)| !missed.contains(peer)) {
             if self.confirmed.contains(&back) {
                 Arc::make_mut(&mut self.confirmed).remove(&back);
@@ -46,7 +58,7 @@ impl MissedPeers {
             }
         }
         if !known.is_empty() {
-            self.since.insert(region, known);
+            self.since.insert(region, Missed { peers: known, last_report: now });
         }
         confirms
     }

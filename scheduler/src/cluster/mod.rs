@@ -475,6 +475,7 @@ impl Cluster {
 
     /// Judges the network of a store by the scores in its heartbeat.
     pub fn check_network(&mut self, store: StoreId, scores: &[(StoreId, u64)], now: Time) {
+        self.note_broken_links(store, scores, now);
         let mut network = std::mem::take(&mut self.slow.network);
         network.store_reported(self, store, scores, now);
         self.slow.network = network;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::{Cluster, SchedulerName, SchedulerState, Store};
-use crate::model::{StoreId, StoreState, Time};
+use crate::model::{StoreHealth, StoreId, StoreState, Time};
 
 /// The score of a connection without delays. Stores do not report it.
 const SCORE_FAST: u64 = 1;
@@ -147,6 +147,30 @@ impl NetworkSlowStore {
         if scores.values().sum::<u64>() + fast >= connections * MEAN_SCORE_EVICTED {
             self.worst_reports = self.worst_reports.saturating_add(1);
         }
+    }
+}
+
+impl Cluster {
+    /// Notes the connections with the worst score. That needs no setting, because it moves no leader.
+    pub(super) fn note_broken_links(&mut self, store: StoreId, scores: &[(StoreId, u64)], now: Time) {
+        let Some(known) = self.stores.get(store) else { return };
+        let before: BTreeMap<StoreId, Time> = known.broken_links.iter().copied().collect();
+        let broken = scores.iter().filter(|(to, score)| *score >= SCORE_MAX && self.is_connected(*to, now));
+        let broken = broken.map(|(to, _)| (*to, before.get(to).copied().unwrap_or(now))).collect();
+        if let Some(known) = self.stores.get_mut(store) {
+            known.broken_links = broken;
+        }
+    }
+
+    /// The running stores that a running one cannot reach, and for how many ms it has reported that.
+    pub fn broken_links(&self, from: &Store, now: Time) -> impl Iterator<Item = (StoreId, u64)> {
+        let both_run = move |to| self.is_connected(from.meta.id, now) && self.is_connected(to, now);
+        let broken = from.broken_links.iter().filter(move |(to, _)| both_run(*to));
+        broken.map(|(to, since)| (*to, from.silent_since().ms_since(*since)))
+    }
+
+    fn is_connected(&self, store: StoreId, now: Time) -> bool {
+        self.stores.get(store).is_some_and(|it| it.health(now, &self.config) == StoreHealth::Connected)
     }
 }
 

@@ -87,6 +87,8 @@ pub(crate) struct Store {
     pub is_logged_as_slow: bool,
     /// Set while a user has reserved the store for a stop. It then gets nothing, and does not count as down.
     pub held_until: Option<Time>,
+    /// The stores that its last heartbeat reports as out of reach, and since when all heartbeats have done so.
+    pub broken_links: Vec<(StoreId, Time)>,
 }
 
 impl Store {
@@ -166,6 +168,12 @@ impl Store {
         self.stats.is_stopping
             || self.held_until.is_some()
             || config.evict_leaders.contains_key(&self.meta.id)
+    }
+
+    /// True when a user has evicted its leaders for all keys.
+    pub fn is_evicted(&self, config: &Config) -> bool {
+        let mut ranges = config.evict_leaders.get(&self.meta.id).into_iter().flatten();
+        ranges.any(|range| range.start_key.is_empty() && range.end_key.is_empty())
     }
 
     /// Moves all times of the store. It then stays as silent as it is while time passes.
@@ -392,6 +400,7 @@ impl Stores {
                     ignored_transfer_at: None,
                     is_logged_as_slow: false,
                     held_until: None,
+                    broken_links: Vec::new(),
                     meta,
                 };
                 self.by_id.get_or_insert_with(store.meta.id, || store);

@@ -97,8 +97,6 @@ pub struct StoreSummary {
     pub health: StoreHealth,
     /// None when the store has sent no heartbeat since the planner started.
     pub last_heartbeat: Option<Time>,
-    /// Time since the last heartbeat, or since the planner began to wait for the first one.
-    pub awaited_ms: u64,
     /// True when the last heartbeat is known, even if an earlier leader received it.
     pub is_on_record: bool,
     /// Configured share of leaders, relative to other stores.

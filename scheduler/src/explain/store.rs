@@ -48,7 +48,6 @@ pub(crate) fn store_summary(cluster: &Cluster, now: Time, store: StoreId) -> Opt
         node_state: known.meta.node_state,
         health: status.health,
         last_heartbeat: known.last_heartbeat,
-        awaited_ms: known.awaited_ms(now),
         is_on_record: status.is_on_record,
         leader_weight: known.weights.leader,
         region_weight: known.weights.region,

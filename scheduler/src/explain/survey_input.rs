@@ -78,10 +78,7 @@ pub(crate) fn survey_store(cluster: &Cluster, now: Time, store: &Store) -> Surve
         low_space: store.low_space(&cluster.config).filter(|_| !is_gone),
         full: store.used_per_mille().filter(|_| !is_gone && store.rejects_writes()),
         flaps: store.crashes.flaps(now).filter(|_| !is_gone),
-        is_evicted: store.check_serves(now, &cluster.config).is_ok()
-            && cluster.config.evict_leaders.get(&store.meta.id).is_some_and(|ranges| {
-                ranges.iter().any(|range| range.start_key.is_empty() && range.end_key.is_empty())
-            }),
+        is_evicted: store.check_serves(now, &cluster.config).is_ok() && store.is_evicted(&cluster.config),
         damaged: cluster.damage.count(store.meta.id),
         slow: cluster.slow.check(store.meta.id).err().filter(|_| !is_gone),
         is_saturated: cluster.is_saturated(store.meta.id),

@@ -123,11 +123,6 @@ impl RegionReader {
         self.shared.columns.table()
     }
 
-    /// Calls `each` for all Regions with peers that are down or pending.
-    pub(crate) fn each_unhealthy(&self, mut each: impl FnMut(&UnhealthyPeers)) {
-        self.shared.columns.each_unhealthy(|_, peers| each(peers));
-    }
-
     /// The Regions with peers that are down or pending, by their page and sorted by ID.
     pub(crate) fn unhealthy_by_page(&self) -> BTreeMap<PageNo, Vec<(RegionId, Arc<UnhealthyPeers>)>> {
         let (columns, mut by_page) = (&self.shared.columns, BTreeMap::<_, Vec<_>>::new());

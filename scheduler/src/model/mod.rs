@@ -9,7 +9,6 @@ mod store;
 pub use id::{OperatorId, PeerId, RegionEpoch, RegionId, StoreId, Time};
 pub use load::{Load, LoadKind, LoadMeasure, StoreTraffic, Traffic};
 pub use rate::{LimitKind, Rate, StoreLimit, StoreWeights, Weight};
-pub(crate) use region::has_majority;
 pub use region::{DownPeer, Flow, Peer, PeerRole, Queries, RegionMeta, RegionReport, RegionView};
 pub(crate) use store::is_compute_label;
 pub use store::{

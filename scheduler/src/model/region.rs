@@ -29,23 +29,6 @@ impl PeerRole {
     }
 }
 
-/// True when most voters count. Each item is the role of a peer, and whether the peer counts. In a joint
-/// membership, both halves need a majority.
-pub(crate) fn has_majority(peers: impl Iterator<Item = (PeerRole, bool)>) -> bool {
-    // For each half: the voters that count, minus those that do not.
-    let (mut new, mut old) = (0_isize, 0_isize);
-    for (role, counts) in peers {
-        let vote = if counts { 1 } else { -1 };
-        match role {
-            PeerRole::Voter => (new, old) = (new + vote, old + vote),
-            PeerRole::IncomingVoter => new += vote,
-            PeerRole::DemotingVoter => old += vote,
-            PeerRole::Learner => {}
-        }
-    }
-    new > 0 && old > 0
-}
-
 /// A replica of a Region on a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
@@ -101,7 +84,7 @@ impl RegionMeta {
     /// True when `counts` accepts most voters. In a joint membership, both halves need a majority.
     #[must_use]
     pub fn has_majority(&self, counts: impl Fn(&Peer) -> bool) -> bool {
-        has_majority(self.peers.iter().map(|peer| (peer.role, counts(peer))))
+        crate::serving::has_majority(self.peers.iter().map(|peer| (peer.role, counts(peer))))
     }
 
     /// True when the range contains `key`.

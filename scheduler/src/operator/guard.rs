@@ -3,11 +3,10 @@
 
 use super::{Cause, Step, StepBlock, merge};
 use crate::cluster::{Cluster, check_leaders_allowed};
-use crate::model::{
-    Peer, PeerId, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time, has_majority,
-};
+use crate::model::{Peer, PeerId, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time};
 use crate::placement::{PeerFit, RegionFit};
 use crate::refusal::Refusal;
+use crate::serving::{Needs, PeerSet, Purpose};
 
 /// Checks the stores that a step relies on. They must be Up, not on hold, and connected or perhaps
 /// restarting. The store of a new leader must be connected, but may be leaving. If the transfer comes
@@ -138,9 +137,8 @@ pub(super) fn check_holds(
     let mut after = region.meta.peers.to_vec();
     step.change_roles(&mut after);
     let is_no_worse = |counts: &dyn Fn(&Peer) -> bool| {
-        let has_data = |peer: &Peer| peer.role != PeerRole::Learner && !peer.is_witness && counts(peer);
         let survives = |peers: &[Peer]| {
-            has_majority(peers.iter().map(|peer| (peer.role, counts(peer)))) && peers.iter().any(has_data)
+            Needs::of(peers.iter().copied()).are_met(Purpose::Quorum, PeerSet::of(peers, counts))
         };
         survives(&after) || !survives(&region.meta.peers)
     };

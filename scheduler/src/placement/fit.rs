@@ -6,9 +6,10 @@ use super::peer::{PeerHealth, Reported, StoreStatus};
 use super::rule_matcher::RuleMatcher;
 use super::{ProblemKinds, RepairTimes};
 use crate::index::StoreSlot;
-use crate::model::{Peer, PeerId, PeerRole, StoreHealth, has_majority};
+use crate::model::{Peer, PeerId, PeerRole, StoreHealth};
 use crate::operator::{Cause, Step, TargetRole};
 use crate::rules::ResolvedList;
+use crate::serving::has_majority;
 
 /// How a Region fits its rules. With up to four peers and two rules it allocates no heap memory.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use crate::config::KeyRange;
 use crate::index::{Counters, RegionRef, StoreSlot, UnhealthyPeers};
-use crate::model::{PeerId, StoreHealth};
+use crate::model::PeerId;
 use crate::rules::{ListNo, PlacementRules, ResolvedList, ResolvedRule, ResolvedRules};
 use peer::NOT_YET_KNOWN;
 
@@ -151,16 +151,6 @@ impl Placement {
     /// The placement rules without the stores. Empty when the configured rule applies to all keys.
     pub(crate) fn written_rules(&self) -> &PlacementRules {
         self.rules.written()
-    }
-
-    /// The placement after these stores are removed.
-    pub(crate) fn without(&self, slots: impl Iterator<Item = StoreSlot>) -> Placement {
-        let mut left = self.clone();
-        for slot in slots.map(|slot| usize::from(slot.0)).filter(|slot| *slot < self.stores.len()) {
-            left.keeps_voters[slot] = false;
-            left.stores[slot].health = StoreHealth::Removed;
-        }
-        left
     }
 
     fn all_voters_stay(&self, region: &RegionRef<'_>, list: ListNo) -> bool {

@@ -16,34 +16,15 @@ use crate::placement::{Placement, RegionFit, Shortage};
 use crate::refusal::Refusal;
 use crate::rules::Location;
 use crate::schedulers::{MergeObstacle, evictions_by_own_state};
-use crate::stops::Absence;
+use crate::serving::Serving;
 use crate::survey::{Drain, SurveyInput, SurveyStore};
 
 impl Planner {
-    /// A copy of what decides whether stores may stop.
+    /// A copy of what decides whether Regions serve without some stores.
     #[must_use]
-    pub fn stop_input(&self, now: Time) -> crate::StopInput {
-        let cluster = &self.control.cluster;
-        let status = |id| (id, cluster.store_status(id, now));
+    pub fn serving(&self, now: Time) -> Serving {
         let step = |view: OperatorView| Some((view.region, view.steps.into_iter().nth(view.current)?));
-        let unfit = |store: &crate::cluster::Store| {
-            if cluster.hanging.has(store.meta.id) {
-                Some(Absence::Slow)
-            } else if store.rejects_writes() {
-                Some(Absence::Full)
-            } else {
-                let is_damaged = cluster.damage.count(store.meta.id) > 0;
-                (store.stats.is_stopping || store.stats.is_busy || is_damaged).then_some(Absence::Unfit)
-            }
-        };
-        crate::StopInput {
-            now,
-            began: cluster.began,
-            reader: self.reader(),
-            stores: cluster.stores.iter().map(|store| status(store.meta.id)).collect(),
-            unfit: cluster.stores.iter().filter_map(|it| Some((it.meta.id, unfit(it)?))).collect(),
-            steps: self.operators().filter_map(step).collect(),
-        }
+        Serving::new(&self.control.cluster, self.reader(), self.operators().filter_map(step).collect(), now)
     }
 
     #[must_use]

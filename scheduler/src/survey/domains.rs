@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use input::number_text::grouped;
+use smallvec::SmallVec;
 
 use crate::cluster::Cluster;
 use crate::index::{RegionReader, RegionRef, StoreSlot};
-use crate::model::{PeerRole, StoreId, StoreLabel, StoreProblem, has_majority};
+use crate::model::{Peer, StoreId, StoreLabel, StoreProblem};
+use crate::serving::{Needs, PeerSet, Purpose};
 
 /// The labels that count as levels while `location-labels` is empty, the widest first.
 const USUAL_LEVELS: [&str; 3] = ["zone", "rack", "host"];
@@ -185,28 +187,19 @@ impl DomainNumbers {
     /// The first level at which the Region survives the loss of any one domain. It is beyond all levels if
     /// there is none.
     pub fn widest_survived(&self, region: &RegionRef<'_>) -> usize {
-        match region.plain_voters() {
-            Some(voters) => self.level(&voters.iter().map(|slot| (PeerRole::Voter, *slot))),
-            None => {
-                let roles = region.peers().map(|peer| peer.role);
-                let peers: Vec<_> = roles.zip(region.store_slots().iter().copied()).collect();
-                self.level(&peers.iter().copied())
-            }
-        }
+        let (peers, slots): (SmallVec<[Peer; 6]>, _) = (region.peers().collect(), region.store_slots());
+        let needs = Needs::of(peers.iter().copied());
+        let survives = |numbers: &Vec<usize>| {
+            let domain = |slot: &StoreSlot| numbers.get(usize::from(slot.0));
+            let outside = |lost| PeerSet::of(slots, |slot| domain(slot) != domain(lost));
+            slots.iter().all(|lost| needs.are_met(Purpose::Quorum, outside(lost)))
+        };
+        self.0.iter().position(survives).unwrap_or(self.0.len())
     }
 
     /// True for a level at which a Region survives the loss of a store, but not that of its widest domain.
     pub fn is_fragile(&self, level: usize) -> bool {
         (1..self.0.len()).contains(&level)
-    }
-
-    fn level(&self, peers: &(impl Iterator<Item = (PeerRole, StoreSlot)> + Clone)) -> usize {
-        let survives = |numbers: &Vec<usize>| {
-            let domain = |slot: StoreSlot| numbers.get(usize::from(slot.0));
-            let without = |lost| has_majority(peers.clone().map(|(role, slot)| (role, domain(slot) != lost)));
-            peers.clone().all(|(_, slot)| without(domain(slot)))
-        };
-        self.0.iter().position(survives).unwrap_or(self.0.len())
     }
 }
 

@@ -8,6 +8,7 @@ mod loss;
 mod map;
 mod new_term;
 mod regions;
+mod serving;
 mod silent;
 mod stops;
 mod stores;

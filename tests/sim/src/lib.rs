@@ -19,6 +19,7 @@ mod plan;
 mod report;
 mod run;
 mod seeds;
+mod site_stores;
 mod store_failures;
 mod world;
 
@@ -44,6 +45,9 @@ struct Arguments {
     /// Add stores, and people who put them on hold and stop them; run only the clients that check holds
     #[arg(long, conflicts_with_all = ["stores", "drill"])]
     holds: bool,
+    /// Add a model of TiKV in two data centres; run only the clients that check DR Auto-Sync
+    #[arg(long, conflicts_with_all = ["stores", "holds", "drill"])]
+    sites: bool,
     /// Run only this drill, and only the clients that measure its pause
     #[arg(long)]
     drill: Option<drills::Drill>,
@@ -68,7 +72,11 @@ impl Arguments {
     /// The flags that a seed needs to play the same way again.
     fn variant(&self) -> Vec<String> {
         let drill = self.drill.map(|drill| format!("--drill={}", faults::name(&drill).replace(' ', "-")));
-        let switches = [self.stores.then_some("--stores"), self.holds.then_some("--holds")];
+        let switches = [
+            self.stores.then_some("--stores"),
+            self.holds.then_some("--holds"),
+            self.sites.then_some("--sites"),
+        ];
         switches.into_iter().flatten().map(str::to_owned).chain(drill).collect()
     }
 }

@@ -34,6 +34,8 @@ pub struct Plan {
     /// People put stores on hold and stop them. `faults` then strike only members, and stores have
     /// `store_failures`.
     pub has_holds: bool,
+    /// The stores are those of `site_stores`.
+    pub has_sites: bool,
     pub store_failures: Vec<StoreFailure>,
     /// Members advertise the names of their hosts.
     pub has_names: bool,
@@ -94,6 +96,21 @@ impl Plan {
         }
     }
 
+    /// PD's leader changes now and then, but mostly has the time to decide.
+    pub fn with_sites() -> Self {
+        Self {
+            members: 3,
+            length: millis(30_000, 50_000),
+            faults: vec![Fault::Stop, Fault::Kill, Fault::PowerCut, Fault::Pause, Fault::Partition],
+            fault_interval: millis(8_000, 80_000),
+            commands: Vec::new(),
+            is_bare: true,
+            has_sites: true,
+            has_mixed_timeouts: false,
+            ..Self::with_faults(false)
+        }
+    }
+
     fn with_faults(has_stores: bool) -> Self {
         let share = rand::random_range(15..80);
         let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(|_| percent(share)).collect();
@@ -117,6 +134,7 @@ impl Plan {
             drills: Vec::new(),
             is_bare: false,
             has_holds: false,
+            has_sites: false,
             store_failures: Vec::new(),
             has_names: false,
             has_mixed_timeouts: percent(25),

@@ -16,13 +16,20 @@ const COMPLETED_WITHIN: Duration = Duration::from_secs(180);
 
 pub fn play(seed: u64, arguments: &Arguments) -> ! {
     let (has_stores, has_holds, drill) = (arguments.stores, arguments.holds, arguments.drill);
+    let has_sites = arguments.sites;
     let log = tracing_subscriber::fmt().with_env_filter(&arguments.log).with_writer(|| report::Log);
     log.without_time().with_ansi(false).with_target(false).init();
     no_crash::watch_for_panics();
     plan::draw_thresholds(seed);
     sim_os::run(seed, move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let plan = if has_holds { Plan::with_holds() } else { Plan::draw(has_stores, drill) };
+        let plan = if has_holds {
+            Plan::with_holds()
+        } else if has_sites {
+            Plan::with_sites()
+        } else {
+            Plan::draw(has_stores, drill)
+        };
         LocalSet::new().block_on(&runtime, run(plan));
         report::finish(None)
     })

@@ -28,6 +28,8 @@ use crate::report;
 
 /// Clocks run fast or slow by up to 1 %, which is what leases tolerate.
 pub const DRIFT_PPM_MAX: i64 = 10_000;
+/// The store that bootstraps a cluster without real ones.
+pub const FIRST_STORE: u64 = 1 << 40;
 /// The pause before a client repeats a call that has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -92,7 +94,7 @@ impl World {
     /// Most calls need a cluster, so this registers a store that does not exist.
     async fn bootstrap(&self) {
         let store = Store {
-            id: 1 << 40,
+            id: FIRST_STORE,
             address: "127.0.0.1:20160".into(),
             version: store::STORE_VERSION.into(),
             ..Default::default()

@@ -41,6 +41,11 @@ fn stores_stop_safely_under_holds() {
     );
 }
 
+#[test]
+fn stores_in_two_data_centres_keep_writing() {
+    holds("--seeds 2 --jobs 1 --sites", &["claims of DR Auto-Sync"]);
+}
+
 macro_rules! drills {
     ($($name:ident: $drill:literal,)*) => {$(
         #[test]

@@ -18,6 +18,7 @@ mod recover;
 mod region_routes;
 mod shadow;
 mod snapshot;
+mod survivor;
 mod switch;
 mod tikv_pd_setups;
 mod tutorial;

@@ -1,12 +1,12 @@
 //! Runs the DR Auto-Sync replication mode while this member leads. The state transitions are in
-//! [`DrState::next`].
+//! [`DrOrder::next`].
 //!
 //! The state is a key of the group. Stores learn a state once it is written. Each state has an ID of its own,
 //! with which stores and Regions confirm it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use pd_kv::state::{Compare, KvError, Op, Relation, Target, Txn, Writer};
 use pd_records::config::Settings;
 use pd_records::ids::Ids;
 use proto::metapb::StoreLabel;
-use scheduler::{DataCentre, DrState, DrView, PlacementRule, RegionRef, StoreId, TargetRole};
+use scheduler::{DrOrder, DrState, DrView, RegionRef, Serving, SiteCensus, Sites, StoreId};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -27,6 +27,8 @@ use crate::regions::scan::RegionScan;
 
 /// Pause between two decisions.
 const PAUSE: Duration = Duration::from_millis(500);
+/// A decision reads all Regions, so the pause is at least this many times as long, up to [`RETRY`].
+const REST: u32 = 20;
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(5);
 /// Confirmations that are kept besides two for each known Region. Merged Regions leave theirs behind.
@@ -46,6 +48,12 @@ pub struct DrStatus {
     pub recovered_regions: usize,
     /// Number of all Regions. 0 except in `sync_recover`.
     pub all_regions: usize,
+    pub census: SiteCensus,
+    pub wait_store_timeout: Duration,
+    /// The stores with voters that have not confirmed this state. Silent ones are left out.
+    pub uninformed: Vec<u64>,
+    /// `primary` and `dr` have the same value, as they do in the middle of a swap.
+    pub has_one_name: bool,
 }
 
 /// The state in the form of tikv/pd.
@@ -60,6 +68,10 @@ struct StoredState {
     recover_start: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     available_stores: Vec<u64>,
+    /// DR has all writes that were acknowledged before this time. Unlike `async_start`, it stays the same if
+    /// DR fails again before it has caught up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_sync: Option<String>,
 }
 
 /// The current DR Auto-Sync state on this leader, with its confirmations.
@@ -95,6 +107,43 @@ impl Cluster {
     /// state.
     pub fn dr_status(&self) -> Option<Arc<DrStatus>> {
         self.dr_auto_sync.status.load_full()
+    }
+
+    /// Waits a moment for a new leader's first decision, because a TiKV that registers without learning the
+    /// state commits by majority until its next heartbeat.
+    pub async fn wait_for_dr_status(&self) {
+        let began = Instant::now();
+        while self.is_dr_auto_sync() && self.dr_status().is_none() && began.elapsed() < RETRY {
+            sleep(PAUSE / 20).await;
+        }
+    }
+
+    /// What decides whether Regions serve without some stores, including the replication mode.
+    pub async fn serving(&self) -> Result<Serving, CallError> {
+        Ok(self.plan(|planner, now| planner.serving(now)).await?.with_sites(self.sites()))
+    }
+
+    /// Whether some stores may still follow an earlier state.
+    pub(crate) fn is_dr_state_changing(&self) -> bool {
+        self.is_dr_auto_sync() && self.dr_status().is_none_or(|status| !status.uninformed.is_empty())
+    }
+
+    pub(crate) fn sites(&self) -> Option<Sites> {
+        let (settings, stores, status) = (self.replicated_config.now(), self.stores(), self.dr_status());
+        let config = &Some(&settings.replication_mode).filter(|mode| mode.is_dr_auto_sync())?.dr_auto_sync;
+        let mut sites = Sites {
+            available: status.iter().flat_map(|it| &it.available_stores).copied().map(StoreId).collect(),
+            is_async: status.is_some_and(|it| it.state == DrState::Async),
+            ..Sites::default()
+        };
+        let mut numbers = BTreeMap::new();
+        for meta in stores.table.values().map(|record| &record.meta) {
+            let Some(site) = label(&meta.labels, &config.label_key) else { continue };
+            let next = numbers.len();
+            sites.of_stores.insert(StoreId(meta.id), *numbers.entry(site).or_insert(next));
+            sites.dr.extend((site == config.dr).then_some(StoreId(meta.id)));
+        }
+        Some(sites)
     }
 
     /// A store reports that it knows a state.
@@ -163,7 +212,7 @@ impl DrLeader {
     pub async fn run(self) {
         loop {
             let pause = match self.decide().await {
-                Ok(()) => PAUSE,
+                Ok(took) => (took * REST).clamp(PAUSE, RETRY),
                 Err(error) => {
                     warn!(%error, "cannot update the DR Auto-Sync state; trying again");
                     RETRY
@@ -173,128 +222,86 @@ impl DrLeader {
         }
     }
 
-    /// Looks at the cluster and changes the state if necessary.
-    async fn decide(&self) -> Result<(), CallError> {
+    /// Looks at the cluster and changes the state if necessary. Returns the time for reading the Regions.
+    async fn decide(&self) -> Result<Duration, CallError> {
         let (dr, settings) = (&self.cluster.dr_auto_sync, self.cluster.replicated_config.now());
         if !settings.replication_mode.is_dr_auto_sync() {
             if dr.status.swap(None).is_some() {
                 dr.begin(0);
             }
-            return Ok(());
+            return Ok(Duration::ZERO);
         }
         self.cluster.metrics.dr_ticks.inc();
         let key = self.keys.dr_auto_sync();
         let text = self.writer.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);
         let stored = text.as_deref().and_then(StoredState::read);
         let regions = self.cluster.regions().reported().len();
-        let view = self.view(&settings, stored.as_ref()).await?;
+
+        // A hold that is granted in `async` must not be overtaken by a decision that has not seen it.
+        let _no_new_hold = self.cluster.holds.changing.lock().await;
+        let (serving, began) = (self.cluster.serving().await?, Instant::now());
+        let connected: BTreeSet<StoreId> = serving.working_stores().collect();
+        let view = self.view(serving, &settings, stored.as_ref()).await?;
+        let took = began.elapsed();
         let next = match &stored {
-            Some((state, stored)) if dr.has_confirmations(*state, stored.state_id, regions) => {
-                state.next(&view)
+            Some((state, stored)) => {
+                let available = stored.available_stores.iter().copied().map(StoreId).collect();
+                let order = DrOrder { state: *state, available };
+                // Under a new ID, all Regions report again.
+                let is_counted = dr.has_confirmations(*state, stored.state_id, regions);
+                Some(order.next(&view)).filter(|next| *next != order || !is_counted)
             }
-            // There is no stored state, or its confirmations are missing. So all Regions must report again.
-            Some(_) | None => Some(DrState::SyncRecover),
+            None => Some(DrOrder::open(DrState::SyncRecover).next(&view)),
         };
         let current = match next {
-            Some(next) => self.change(next, &view, &settings, text, stored).await?,
+            Some(next) => self.change(next, &settings, text, stored).await?,
             None => stored,
         };
         // Without a state, the configuration has changed meanwhile. The next decision uses the new one.
-        let Some((state, stored)) = current else { return Ok(()) };
+        let Some((state, stored)) = current else { return Ok(took) };
         let is_recovering = state == DrState::SyncRecover;
         let confirmed = dr.confirmations.lock().regions.len().min(regions);
         let config = &settings.replication_mode.dr_auto_sync;
+        let uninformed = &(&connected & &view.census.voting) - &self.confirmed_stores(stored.state_id);
         dr.status.store(Some(Arc::new(DrStatus {
             label_key: config.label_key.clone(),
             state,
             state_id: stored.state_id,
             available_stores: stored.available_stores,
-            pauses_splits: config.pause_region_split.0 && state != DrState::Sync,
+            // A Region in one data centre can keep `sync_recover` from ever ending.
+            pauses_splits: config.pause_region_split.0
+                && state != DrState::Sync
+                && !(is_recovering && view.census.in_one_site > 0),
             recovered_regions: if is_recovering { confirmed } else { 0 },
             all_regions: if is_recovering { regions } else { 0 },
+            census: view.census,
+            wait_store_timeout: config.wait_store_timeout.0,
+            uninformed: uninformed.iter().map(|store| store.0).collect(),
+            has_one_name: config.primary == config.dr,
         })));
-        Ok(())
+        Ok(took)
     }
 
     async fn view(
         &self,
+        serving: Serving,
         settings: &Settings,
         stored: Option<&(DrState, StoredState)>,
     ) -> Result<DrView, CallError> {
         let config = &settings.replication_mode.dr_auto_sync;
-        let (summaries, stores) = (self.cluster.summaries().await?, self.cluster.stores());
-        let centre = |name: &str, configured: i64, derived: usize| {
-            let replicas = usize::try_from(configured).ok().filter(|count| *count > 0).unwrap_or(derived);
-            let mut centre = DataCentre { replicas, ..DataCentre::default() };
-            for summary in &summaries {
-                let id = summary.store.0;
-                let Some(record) = stores.table.get(&id).filter(|_| stores.has(id)) else { continue };
-                if label(&record.meta.labels, &config.label_key) != Some(name) {
-                    continue;
-                }
-                // Each store gets the full timeout after a change of the leader.
-                let is_up = Duration::from_millis(summary.awaited_ms) < config.wait_store_timeout.0;
-                let has_voters = summary.region_count > summary.learner_count;
-                if is_up && has_voters {
-                    centre.up.insert(summary.store);
-                } else if is_up {
-                    centre.up_without_voters.insert(summary.store);
-                } else if has_voters {
-                    centre.down += 1;
-                }
-            }
-            centre
-        };
-        let is_configured = config.primary_replicas > 0 && config.dr_replicas > 0;
-        let (in_primary, in_dr) = if is_configured { (0, 0) } else { self.voters_by_rules(settings) };
-        let primary = centre(&config.primary, config.primary_replicas, in_primary);
-        let dr = centre(&config.dr, config.dr_replicas, in_dr);
+        let timeout_ms = u64::try_from(config.wait_store_timeout.0.as_millis()).unwrap_or(u64::MAX);
+        let census = tokio::task::spawn_blocking(move || serving.census(timeout_ms)).await;
         let is_recovering = stored.is_some_and(|(state, _)| *state == DrState::SyncRecover);
         let stored = stored.map(|(_, stored)| stored);
         let async_start = stored.and_then(|stored| stored.async_start.as_deref());
         let async_start = async_start.and_then(|text| humantime::parse_rfc3339(text).ok());
         let async_for = async_start.map(|start| self.now().duration_since(start).unwrap_or_default());
         Ok(DrView {
-            primary,
-            dr,
-            available: stored.iter().flat_map(|s| &s.available_stores).copied().map(StoreId).collect(),
+            census: census.map_err(|_| CallError::Over)?,
             confirmed: self.confirmed_stores(stored.map_or(0, |stored| stored.state_id)),
             may_recover: async_for.is_none_or(|passed| passed >= config.wait_recover_timeout.0),
             is_recovered: is_recovering && self.is_recovered().await,
         })
-    }
-
-    /// The voters that the placement rules put into primary and into DR. As in tikv/pd, only rules for all
-    /// keys count.
-    fn voters_by_rules(&self, settings: &Settings) -> (usize, usize) {
-        let config = &settings.replication_mode.dr_auto_sync;
-        let (rule_set, stores) = (self.cluster.placement_rules(), self.cluster.stores());
-        let allowed_stores = |rule: &PlacementRule, centre: &str| {
-            let convert = |label: &StoreLabel| scheduler::StoreLabel {
-                key: label.key.clone(),
-                value: label.value.clone(),
-            };
-            let present = stores.table.values().map(|record| &record.meta).filter(|meta| stores.has(meta.id));
-            present
-                .filter(|meta| label(&meta.labels, &config.label_key) == Some(centre))
-                .filter(|meta| rule.matches(&meta.labels.iter().map(convert).collect::<Vec<_>>()))
-                .count()
-        };
-        let (mut primary, mut dr) = (0, 0);
-        for record in rule_set.for_all_keys() {
-            let Some(rule) = record.to_rule().ok().filter(|rule| rule.role != TargetRole::Learner) else {
-                continue;
-            };
-            let voters = usize::try_from(rule.count).unwrap_or(0);
-            let (in_primary, in_dr) = divide_voters(
-                voters,
-                allowed_stores(&rule, &config.primary),
-                allowed_stores(&rule, &config.dr),
-            );
-            primary = in_primary.saturating_add(primary);
-            dr = in_dr.saturating_add(dr);
-        }
-        (primary, dr)
     }
 
     fn confirmed_stores(&self, state_id: u64) -> BTreeSet<StoreId> {
@@ -327,23 +334,26 @@ impl DrLeader {
     /// read.
     async fn change(
         &self,
-        state: DrState,
-        view: &DrView,
+        DrOrder { state, available }: DrOrder,
         settings: &Settings,
         text: Option<Bytes>,
         before: Option<(DrState, StoredState)>,
     ) -> Result<Option<(DrState, StoredState)>, CallError> {
         let state_id = self.ids.alloc(self.writer.term(), 1).await?;
         let now = humantime::format_rfc3339_millis(self.now()).to_string();
+        let last_sync = match &before {
+            Some((DrState::Sync | DrState::AsyncWait, _)) => (state == DrState::Async).then(|| now.clone()),
+            Some((_, before)) => before.last_sync.clone().filter(|_| state != DrState::Sync),
+            None => None,
+        };
         let async_start = before.and_then(|(_, before)| before.async_start).unwrap_or_else(|| now.clone());
-        let goes_alone = matches!(state, DrState::AsyncWait | DrState::Async);
-        let available = view.primary.live().into_iter().filter(|_| goes_alone);
         let stored = StoredState {
             state: state.name().to_owned(),
             state_id,
             async_start: (state == DrState::Async).then_some(async_start),
             recover_start: (state == DrState::SyncRecover).then_some(now),
-            available_stores: available.map(|store| store.0).collect(),
+            available_stores: available.iter().map(|store| store.0).collect(),
+            last_sync,
         };
         let value = serde_json::to_vec(&stored)
             .map_err(|error| KvError::Storage(format!("state of DR Auto-Sync: {error}")))?;
@@ -369,33 +379,7 @@ impl DrLeader {
     }
 }
 
-/// Divides the voters of a rule between primary and DR, in proportion to the stores that the rule allows in
-/// each. If it allows any in DR, at least one voter counts there, because rounding must not make replication
-/// asynchronous.
-fn divide_voters(voters: usize, primary_stores: usize, dr_stores: usize) -> (usize, usize) {
-    if dr_stores == 0 {
-        return (if primary_stores == 0 { 0 } else { voters }, 0);
-    }
-    let in_dr = (voters.saturating_mul(dr_stores) / (primary_stores + dr_stores)).max(1);
-    (voters.saturating_sub(in_dr), in_dr)
-}
-
 /// The value of a label. Keys are the same in any letter case.
 fn label<'a>(labels: &'a [StoreLabel], key: &str) -> Option<&'a str> {
     labels.iter().find(|label| label.key.eq_ignore_ascii_case(key)).map(|label| label.value.as_str())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::divide_voters;
-
-    #[test]
-    fn the_voters_of_a_rule_count_where_it_allows_stores() {
-        assert_eq!(divide_voters(2, 4, 0), (2, 0));
-        assert_eq!(divide_voters(2, 0, 4), (0, 2));
-        assert_eq!(divide_voters(2, 0, 0), (0, 0));
-        assert_eq!(divide_voters(5, 3, 2), (3, 2));
-        assert_eq!(divide_voters(3, 3, 3), (2, 1));
-        assert_eq!(divide_voters(3, 9, 1), (2, 1));
-    }
 }

@@ -33,7 +33,7 @@ const LOOK: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 pub struct RecoveryOrder {
     pub lost: BTreeSet<u64>,
-    /// All silent stores are lost, too. Regions whose replicas have damaged logs are recovered even if they
+    /// No store needs to be named. Regions whose replicas have damaged logs are recovered even if they
     /// have lost no store.
     pub auto_detect: bool,
     pub timeout: Duration,
@@ -204,15 +204,25 @@ impl Cluster {
         }
         let (mut lost, mut left) = (Vec::new(), BTreeMap::new());
         for (id, record) in stores.table.iter().filter(|(id, _)| stores.has(**id)) {
-            let is_silent = order.auto_detect && health(*id).is_some_and(StoreHealth::is_silent);
-            if order.lost.contains(id) || is_silent {
+            let is_destroyed =
+                record.meta.physically_destroyed && !health(*id).is_some_and(StoreHealth::sends_heartbeats);
+            if order.lost.contains(id) || is_destroyed {
                 lost.push(*id);
             } else {
                 left.insert(StoreId(*id), can_lead(&record.meta.labels));
             }
         }
-        if left.is_empty() {
-            return Err(RecoveryRefusal::Invalid("no store would be left".to_owned()));
+        if !left.values().any(|can_lead| *can_lead) {
+            return Err(RecoveryRefusal::Invalid("no store would be left that can lead a region".to_owned()));
+        }
+        let silent: Vec<u64> =
+            left.keys().map(|id| id.0).filter(|id| health(*id).is_some_and(StoreHealth::is_silent)).collect();
+        if !silent.is_empty() {
+            return Err(RecoveryRefusal::Invalid(format!(
+                "the recovery needs a report from every store, but PD gets no heartbeats from {}. Nothing was \
+                 changed. Start each one, or name it too if it is lost for good",
+                crate::store_names(&silent)
+            )));
         }
         Ok((lost, left))
     }

@@ -72,7 +72,7 @@ pub(crate) struct Holds {
     clock: Arc<WallClock>,
     stored: ArcSwap<Vec<Entry>>,
     /// Held from the check of a change to its write, so that each check sees all earlier holds.
-    changing: Mutex<()>,
+    pub changing: Mutex<()>,
 }
 
 impl Holds {
@@ -179,13 +179,19 @@ pub async fn expire_holds(session: &LeaderSession) {
 impl Cluster {
     /// Adds a hold if its stores may stop, or if it is a renewal. It replaces the same person's hold of the
     /// same stores.
-    pub async fn hold(self: Arc<Self>, session: Arc<LeaderSession>, hold: Hold) -> Result<(), HoldError> {
+    pub async fn hold(self: Arc<Self>, session: Arc<LeaderSession>, mut hold: Hold) -> Result<(), HoldError> {
         run_to_completion(async move {
             let _one = self.holds.changing.lock().await;
-            let safe =
-                |check: StopCheck| if check.ok { Ok(()) } else { Err(HoldError::Unsafe(Box::new(check))) };
+            let safe = |check: StopCheck| {
+                if check.ok || check.awaits_dr_state {
+                    Ok(())
+                } else {
+                    Err(HoldError::Unsafe(Box::new(check)))
+                }
+            };
             let (stores, mut holds) = (hold.stores.clone(), self.holds.entries());
             let selector = hold.selector.clone();
+            hold.failed = self.failed_among(&stores).await?;
             let is_renewal = is_renewal(&holds_of(&holds), &hold);
             holds.retain(|known| known.hold.stores != stores || known.hold.by != hold.by);
             if holds.len() >= HOLDS_MAX {
@@ -203,14 +209,24 @@ impl Cluster {
             let (planned, clock) = (holds_of(&holds), Arc::clone(&self.wall));
             let reserve = self.plan(move |planner, now| {
                 apply(planner, now, &planned, clock.record_ms());
-                planner.stop_input(now)
+                planner.serving(now)
             });
-            let is_safe = safe(self.judge_stop(reserve.await?, &selector, &stores, None).await?);
+            let is_safe = safe(
+                self.judge_stop(reserve.await?.with_sites(self.sites()), &selector, &stores, None).await?,
+            );
             let saved = self.save_holds(&session, if is_safe.is_ok() { Some(holds) } else { None }).await;
             is_safe.and(saved)
         })
         .await
         .map_err(CallError::from)?
+    }
+
+    /// The silent ones, unless they have stopped under a hold.
+    async fn failed_among(&self, stores: &[u64]) -> Result<Vec<u64>, CallError> {
+        let holds = self.holds.in_force();
+        let is_planned = |id: &u64| holds.iter().any(|it| it.stores.contains(id) && !it.failed.contains(id));
+        let silent = self.summaries().await?.into_iter().filter(|it| it.health.is_silent());
+        Ok(silent.map(|it| it.store.0).filter(|id| stores.contains(id) && !is_planned(id)).collect())
     }
 
     /// Takes these stores out of one holder's holds.

@@ -7,6 +7,7 @@ pub(crate) mod growth;
 pub(crate) mod holds;
 pub(crate) mod labels;
 pub(crate) mod log;
+mod loss;
 pub(crate) mod min_resolved;
 pub(crate) mod node_states;
 pub(crate) mod published;

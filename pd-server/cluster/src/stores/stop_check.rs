@@ -2,7 +2,7 @@
 
 use api::StopCheck;
 use input::number_text::count;
-use scheduler::{Absence, RegionId, StopInput, StopVerdict, StoreId};
+use scheduler::{Absence, EndangeredRegion, Purpose, Serving, StopVerdict, StoreId};
 
 use super::selector::{of_ids, store_names};
 use super::stop_members::{Hosts, LostQuorum};
@@ -20,27 +20,26 @@ impl Cluster {
         stores: &[u64],
         batch_max: Option<usize>,
     ) -> Result<StopCheck, CallError> {
-        let input = self.plan(|planner, now| planner.stop_input(now)).await?;
-        self.judge_stop(input, selector, stores, batch_max).await
+        self.judge_stop(self.serving().await?, selector, stores, batch_max).await
     }
 
     /// Reads all Regions, on a thread that may block.
     pub(super) async fn judge_stop(
         &self,
-        input: StopInput,
+        input: Serving,
         selector: &str,
         stores: &[u64],
         batch_max: Option<usize>,
     ) -> Result<StopCheck, CallError> {
+        let was_changing = self.is_dr_state_changing();
         let unreached = self.reach().probe(input.working_stores().collect()).await;
         let (input, chosen) =
             (input.with_unreached(unreached), stores.iter().copied().map(StoreId).collect());
-        let verdict = tokio::task::spawn_blocking(move || input.check(&chosen, batch_max.unwrap_or(0))).await;
+        let verdict =
+            tokio::task::spawn_blocking(move || input.check_stop(&chosen, batch_max.unwrap_or(0))).await;
         let mut verdict = verdict.map_err(|_| CallError::Over)?;
 
-        let known = self.stores();
-        let present = known.table.values().map(|record| &record.meta).filter(|meta| known.has(meta.id));
-        let hosts = Hosts::new(present.map(|meta| (meta.id, meta.address.as_str())), self.members.states());
+        let hosts = self.hosts();
         let held = self.holds.in_force().into_iter().flat_map(|hold| hold.stores).collect();
         let mut batch = Vec::new();
         verdict.batch.retain(|store| {
@@ -50,11 +49,29 @@ impl Cluster {
             let lost = hosts.check(&batch, &held).filter(|lost| batch.len() > 1 || !lost.is_permanent);
             batch.pop_if(|_| lost.is_some()).is_none()
         });
-        let check = describe(&verdict, stores, batch_max.is_some());
-        Ok(match hosts.check(stores, &held).filter(|_| check.ok) {
+
+        let is_changing = was_changing || self.is_dr_state_changing();
+        verdict.batch.retain(|_| !is_changing);
+        let mut check = describe(&verdict, stores, batch_max.is_some());
+        if check.ok && is_changing {
+            let summary =
+                format!("{} must not stop yet: the state of DR Auto-Sync is changing", store_names(stores));
+            check = StopCheck { ok: false, awaits_dr_state: true, summary, ..check };
+        } else if check.ok && self.sites().is_some_and(|sites| sites.is_async) {
+            check.reasons.push(
+                "DR Auto-Sync is in the state async, so new writes may be in only one data centre".to_owned(),
+            );
+        }
+        Ok(match hosts.check(stores, &held).filter(|_| verdict.may_hold()) {
             Some(lost) => without_pd_quorum(check, &lost, selector.contains('=')),
             None => check,
         })
+    }
+
+    pub(super) fn hosts(&self) -> Hosts {
+        let known = self.stores();
+        let present = known.table.values().map(|record| &record.meta).filter(|meta| known.has(meta.id));
+        Hosts::new(present.map(|meta| (meta.id, meta.address.as_str())), self.members.states())
     }
 }
 
@@ -64,21 +81,28 @@ fn without_pd_quorum(check: StopCheck, lost: &LostQuorum, is_place: bool) -> Sto
     let (named, reasons) = (store_names(&check.stores), vec![lost.reason.clone()]);
     if lost.is_permanent && !is_place {
         let summary = format!("{named} may stop, but PD loses its quorum if the hosts stop too");
-        return StopCheck { summary, reasons, ..check };
+        let reasons = [reasons, check.reasons.clone()].concat();
+        return if check.ok { StopCheck { summary, reasons, ..check } } else { check };
     }
     let next = match lost.is_permanent {
-        _ if !check.next.is_empty() => check.next,
+        _ if check.batch.as_ref().is_some_and(|batch| !batch.is_empty()) => check.next,
         true => vec![format!("pd-ctl ok-to-stop {}", of_ids(&check.stores))],
         false => vec!["pd-ctl status".to_owned()],
     };
     let summary = format!("{named} must not stop: PD would have no quorum without the hosts");
-    StopCheck { ok: false, summary, reasons, next, ..check }
+    StopCheck { ok: false, awaits_dr_state: false, summary, reasons, next, ..check }
 }
 
 fn describe(verdict: &StopVerdict, stores: &[u64], has_batch: bool) -> StopCheck {
     let (named, batch) = (store_names(stores), verdict.batch.iter().map(|store| store.0).collect::<Vec<_>>());
-    let summary = if verdict.endangered > 0 {
-        format!("{named} must not stop: {} would have no quorum", count(verdict.endangered, "region"))
+    let awaits_dr_state = verdict.may_hold() && !verdict.is_safe();
+    let summary = if let Some((purpose, regions)) = verdict.endangered.first_key_value() {
+        let harm = match purpose {
+            Purpose::Quorum => "have no quorum",
+            Purpose::TwoSites => "accept no writes until DR Auto-Sync has changed to async",
+            Purpose::Learners | Purpose::OnlyLearner => "have no TiFlash replica or other learner left",
+        };
+        format!("{named} must not stop: {} would {harm}", count(*regions, "region"))
     } else if verdict.unknown > 0 {
         let unknown = count(verdict.unknown, "key range");
         format!("{named} must not stop yet: this leader has no report about {unknown}")
@@ -87,29 +111,35 @@ fn describe(verdict: &StopVerdict, stores: &[u64], has_batch: bool) -> StopCheck
     };
     let next = match verdict.named.first() {
         _ if !batch.is_empty() => vec![format!("pd-ctl hold {} --for 1h", of_ids(&batch))],
-        Some((region, _)) => vec![format!("pd-ctl why region {region}")],
+        _ if awaits_dr_state => vec![format!("pd-ctl hold {} --for 1h", of_ids(stores))],
+        Some(region) => vec![format!("pd-ctl why region {}", region.id)],
         None if verdict.unknown > 0 => vec!["pd-ctl status".to_owned()],
         None => Vec::new(),
     };
+    let warning = (verdict.only_learners > 0).then(|| {
+        format!(
+            "the only TiFlash replica or other learner of {} stops too",
+            count(verdict.only_learners, "region")
+        )
+    });
     StopCheck {
         ok: verdict.is_safe(),
+        awaits_dr_state,
         summary,
         stores: stores.to_vec(),
-        endangered: verdict.endangered,
-        reasons: verdict
-            .named
-            .iter()
-            .take(REASONS_MAX)
-            .map(|(region, absent)| reason(*region, absent))
-            .collect(),
+        endangered: verdict.endangered.values().sum(),
+        reasons: verdict.named.iter().take(REASONS_MAX).map(reason).chain(warning).collect(),
         batch: has_batch.then_some(batch),
         next,
     }
 }
 
-fn reason(region: RegionId, absent: &[(StoreId, Absence)]) -> String {
+fn reason(EndangeredRegion { id: region, loses, absent }: &EndangeredRegion) -> String {
     let words = |(store, absence): &(StoreId, Absence)| match absence {
         Absence::Held => format!("store {store} is on hold"),
+        Absence::Evicted => format!("store {store} may be about to stop, because its leaders are evicted"),
+        Absence::Partitioned => format!("store {store} has lost its connection to another store"),
+        Absence::Unlisted => format!("DR Auto-Sync has cut off store {store}"),
         Absence::Silent => format!("store {store} is not connected"),
         Absence::Unfit => format!("store {store} is stopping, busy or damaged"),
         Absence::Slow => format!("the disk of store {store} may be hanging"),
@@ -119,8 +149,10 @@ fn reason(region: RegionId, absent: &[(StoreId, Absence)]) -> String {
         }
         Absence::Lagging => format!("its replica on store {store} is lagging"),
     };
-    match absent {
-        [] => format!("region {region} has too few voters on other stores"),
+    match (&absent[..], loses) {
+        ([], Purpose::Quorum) => format!("region {region} has too few voters on other stores"),
+        ([], Purpose::TwoSites) => format!("region {region} has no other voter in that data centre"),
+        ([], _) => format!("region {region} has no such learner on another store"),
         _ => format!("region {region}: {}", absent.iter().map(words).collect::<Vec<_>>().join(", and ")),
     }
 }

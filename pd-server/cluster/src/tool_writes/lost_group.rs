@@ -10,7 +10,7 @@ use pd_kv::etcd::{
     BranchResult, Condition, Operation, Put, Transaction, TransactionError, TransactionResult,
 };
 use pd_kv::keys::{self, Keys};
-use pd_kv::restore::{first_revision, halted};
+use pd_kv::restore::{Recovery, first_revision, halted};
 use pd_kv::state::{Compare, KeyRange, KeyValue, Kv, Op, Relation, Target, Txn};
 use pd_records::ids;
 use tracing::{info, warn};
@@ -93,6 +93,7 @@ impl LostGroup {
             // now.
             let has_own_id = Compare::value(keys::CLUSTER_ID, keys::encode_be(session.cluster_id));
             let txn = self.transaction(&session.keys, &records).when(has_own_id);
+            let txn = txn.then(Op::put(self.keys.recovery(), Recovery::encode_now(false)));
             let done = session.writer.long_txn(txn).await?;
             if done.succeeded {
                 info!(

@@ -1,25 +1,83 @@
-//! The check for two data centres that are not in sync.
+//! The checks for two data centres: writes that wait, and writes that only one of them has.
 
 use api::{Check, Code};
-use input::number_text::count;
-use pd_cluster::DrStatus;
+use input::number_text::{count, duration};
+use pd_cluster::{DrStatus, store_names};
 use scheduler::DrState;
 
 use super::constructors::single;
 
-pub fn check(status: &DrStatus) -> Option<Check> {
-    let summary = match status.state {
-        DrState::Sync => return None,
-        DrState::AsyncWait => {
-            "the secondary data centre is lost, and writes wait until the stores have learned this".to_owned()
-        }
-        DrState::Async => {
-            "new writes are only in the primary data centre, not in the secondary one".to_owned()
-        }
-        DrState::SyncRecover => {
-            let all = count(status.all_regions as u64, "region");
-            format!("the data centres are synchronizing: {} of {all} are in both", status.recovered_regions)
+pub fn checks(status: &DrStatus, now_ms: u64) -> impl Iterator<Item = Check> {
+    blocked(status, now_ms).into_iter().chain(out_of_sync(status))
+}
+
+fn blocked(status: &DrStatus, now_ms: u64) -> Option<Check> {
+    let census = &status.census;
+    let awaited = || store_names(&Vec::from_iter(census.awaited.iter().map(|store| store.0)));
+    let regions = count(census.waiting, "region");
+    let (summary, outlook) = match status.state {
+        DrState::AsyncWait => (
+            "all writes wait until the primary's stores have learned that DR is lost".to_owned(),
+            "that takes up to three heartbeats of each store, usually 30 s".to_owned(),
+        ),
+        _ if census.waiting == 0 => return None,
+        DrState::Async if status.uninformed.is_empty() => return None,
+        DrState::Async => (
+            format!("writes to {regions} may still wait on {}", store_names(&status.uninformed)),
+            "each store learns the state async with its next heartbeat".to_owned(),
+        ),
+        DrState::Sync | DrState::SyncRecover => {
+            let timeout_ms = u64::try_from(status.wait_store_timeout.as_millis()).unwrap_or(u64::MAX);
+            let left = duration(timeout_ms.saturating_sub(census.waited_ms).max(1_000));
+            (
+                format!("writes to {regions} need both data centres, and wait for {}", awaited()),
+                format!(
+                    "PD starts the change to async in {left}, and writes usually resume within 30 s of that"
+                ),
+            )
         }
     };
-    Some(single(Code::DrOutOfSync, summary, "pd-ctl store"))
+    Some(Check {
+        count: census.waiting.max(1),
+        since_ms: Some(now_ms.saturating_sub(census.waited_ms)),
+        oldest_ms: Some(census.waited_ms),
+        outlook: Some(outlook),
+        ..single(Code::DrWritesBlocked, summary, "pd-ctl store")
+    })
+}
+
+fn out_of_sync(status: &DrStatus) -> Option<Check> {
+    let census = &status.census;
+    let (summary, next) = match status.state {
+        _ if census.in_one_site > 0 => (
+            format!(
+                "the voters of {} are all inside DR or all outside it",
+                count(census.in_one_site, "region")
+            ),
+            "pd-ctl config placement-rules show",
+        ),
+        DrState::Sync if status.has_one_name => (
+            "primary and dr name the same data centre; to finish a swap, set the other one too".to_owned(),
+            "pd-ctl config show replication-mode",
+        ),
+        DrState::Sync => return None,
+        DrState::AsyncWait => {
+            ("DR is lost, but has all acknowledged writes so far".to_owned(), "pd-ctl store")
+        }
+        DrState::Async => {
+            let until = match census.unproven {
+                0 => "wait-recover-timeout has passed".to_owned(),
+                _ if census.held > 0 => "the hold ends".to_owned(),
+                regions => format!("there is a working voter in both for {}", count(regions, "region")),
+            };
+            let frozen =
+                if status.available_stores.is_empty() { "" } else { "; no DR store receives data meanwhile" };
+            (format!("new writes may be in only one data centre until {until}{frozen}"), "pd-ctl store")
+        }
+        DrState::SyncRecover => {
+            let (done, all) = (status.recovered_regions, count(status.all_regions as u64, "region"));
+            (format!("the data centres are synchronizing: {done} of {all} are in both"), "pd-ctl store")
+        }
+    };
+    Some(single(Code::DrOutOfSync, summary, next))
 }

@@ -2,9 +2,7 @@
 //! times, the cause, and the commands that follow from cause, subjects and reason.
 
 use api::{Check, CheckCause, Code, Subject};
-use scheduler::{
-    Finding, FindingKind, FindingSubject, Outage, RECORD_MS_MAX, RegionCause, RegionProblem, StoreProblem,
-};
+use scheduler::{Finding, FindingKind, FindingSubject, Outage, RECORD_MS_MAX, RegionCause, StoreProblem};
 
 use super::causes;
 use super::constructors::bare;
@@ -106,18 +104,9 @@ fn subject(subject: &FindingSubject) -> Subject {
 /// The commands that investigate the cause and the first subject, followed by those that fix the problem.
 fn next_commands(finding: &Finding, own: Vec<String>) -> Vec<String> {
     let why_store = |store| format!("pd-ctl why store {store}");
-    if let Some((outage, selector)) =
-        finding.outage.as_ref().and_then(|outage| Some((outage, outage.selector()?)))
-    {
+    if let Some(selector) = finding.outage.as_ref().and_then(Outage::selector) {
         let mut commands = vec![format!("pd-ctl why store {selector}")];
         commands.extend(finding.also.first().copied().map(why_store));
-        // Otherwise PD would soon copy a whole zone that may only be restarting.
-        let may_wait = finding.kind == FindingKind::Region(RegionProblem::Short)
-            && outage.problem == StoreProblem::Disconnected;
-        commands.extend(
-            (may_wait && outage.stores.len() == outage.of)
-                .then(|| format!("pd-ctl hold {selector} --for 2h")),
-        );
         return commands;
     }
     let mut commands = Vec::new();
@@ -154,7 +143,7 @@ fn next_commands(finding: &Finding, own: Vec<String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use api::Severity;
-    use scheduler::{ClusterHealth, Refusal, RegionId, RuleName, Shortage, StoreId, Time};
+    use scheduler::{ClusterHealth, Refusal, RegionId, RegionProblem, RuleName, Shortage, StoreId, Time};
 
     use super::*;
 

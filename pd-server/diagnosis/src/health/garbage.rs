@@ -2,14 +2,14 @@
 //! holds back.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use api::{Check, Code};
 use input::number_text::duration;
 use parking_lot::Mutex;
 use pd_kv::keys::Keys;
 use pd_kv::state::Kv;
-use pd_records::gc::{self, Blocker, GcError};
+use pd_records::gc::{self, Blocker, GcBarrier, GcError};
 use pd_records::tso::LOGICAL_BITS;
 
 use super::WAIT_MAX;
@@ -27,6 +27,7 @@ const CHEAP: Duration = Duration::from_millis(5);
 /// After a longer read, the pause is this many times its excess, up to [`REST_MAX`].
 const REST: u32 = 100;
 const REST_MAX: Duration = Duration::from_secs(60);
+const GC_VARIABLES: &str = "select * from mysql.tidb where variable_name like 'tikv_gc%'";
 pub const OLDEST_TRANSACTION: &str =
     "select * from information_schema.cluster_tidb_trx order by start_time limit 1";
 
@@ -103,15 +104,24 @@ fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
     }
 }
 
+pub fn unconfirmed(barrier: &GcBarrier) -> Check {
+    let from =
+        humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(barrier.ts >> LOGICAL_BITS));
+    let summary = format!(
+        "service {} needs the data from {from} on, and PD cannot tell whether that was collected before its recovery",
+        barrier.id
+    );
+    single(Code::GcUnconfirmed, summary, GC_VARIABLES)
+}
+
 fn stalled(safe_point: u64, now_ms: u64) -> Option<Check> {
     let since_ms = safe_point >> LOGICAL_BITS;
     let age_ms = now_ms.checked_sub(since_ms).filter(|age_ms| *age_ms >= HELD_MS_MIN)?;
     let summary = format!("garbage collection has stopped, and its safe point is {} old", duration(age_ms));
-    let next = "select * from mysql.tidb where variable_name like 'tikv_gc%'";
     Some(Check {
         since_ms: Some(since_ms),
         oldest_ms: Some(age_ms),
-        ..single(Code::GcStalled, summary, next)
+        ..single(Code::GcStalled, summary, GC_VARIABLES)
     })
 }
 

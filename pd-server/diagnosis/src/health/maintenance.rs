@@ -28,7 +28,13 @@ impl HoldsInForce {
         hold.until_ms.saturating_sub(self.now_ms)
     }
 
+    /// A hold of a store that had already failed delays its repair, but does not make the failure harmless.
     pub fn is_planned(&self, check: &Check) -> bool {
+        let had_failed = |store: &u64| self.of(*store).is_some_and(|hold| hold.failed.contains(store));
+        self.covers(check) && !check.stores.iter().any(had_failed)
+    }
+
+    fn covers(&self, check: &Check) -> bool {
         // A learner on a silent store counts as leftover.
         matches!(check.code, Code::RegionShort | Code::RegionLeftover | Code::StoreDisconnected)
             && !check.stores.is_empty()
@@ -38,6 +44,12 @@ impl HoldsInForce {
 
 /// Replaces the checks that planned stops have caused.
 pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
+    for check in checks.iter_mut().filter(|check| holds.covers(check) && !holds.is_planned(check)) {
+        let left_ms = check.stores.iter().filter_map(|store| Some(holds.left_ms(holds.of(*store)?))).max();
+        let left = duration(left_ms.unwrap_or(0));
+        check.outlook = Some(format!("a hold delays the repair for {left}; stop no other store meanwhile"));
+    }
+
     let planned = || checks.iter().filter(|check| holds.is_planned(check));
     let stopped = Vec::from_iter(planned().flat_map(|check| check.stores.clone()).collect::<BTreeSet<u64>>());
     let since_ms = planned().filter_map(|check| check.since_ms).min().unwrap_or(as_of_ms);
@@ -58,7 +70,6 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
     let is_failure = |check: &Check| check.severity <= Severity::Degraded && !check.stores.is_empty();
     if checks.iter().any(|check| is_failure(check) && !holds.is_planned(check)) {
         for check in checks.iter_mut().filter(|check| holds.is_planned(check)) {
-            check.next.retain(|step| !step.starts_with("pd-ctl hold "));
             check.outlook.clone_from(&outlook);
             check.headline += " for maintenance";
         }

@@ -51,11 +51,19 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         let keys = Keys::new(cluster_id.filter(|_| serves)?);
         pd.kv.read_for_display(WAIT_MAX, move |kv| gc::standing_safe_point(kv, &keys)).await.ok()?
     };
-    let (bootstrapped, (), gc_need, standing_safe_point, switch) = tokio::join!(
+    let unconfirmed_barrier = async {
+        let (keys, now_s) = (Keys::new(cluster_id.filter(|_| serves)?), (now_ms() / 1_000).cast_signed());
+        pd.kv
+            .read_for_display(WAIT_MAX, move |kv| Ok(gc::unconfirmed_barrier(kv, &keys, now_s)))
+            .await
+            .ok()?
+    };
+    let (bootstrapped, (), gc_need, standing_safe_point, unconfirmed_barrier, switch) = tokio::join!(
         bootstrapped(monitor, cluster_id),
         asked,
         gc_need,
         standing_safe_point,
+        unconfirmed_barrier,
         pd.migration.progress()
     );
     let ahead_ms = pd.clock.unguarded_ms().saturating_sub(pd.clock.now_ms());
@@ -109,6 +117,8 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         unapplied: pd.replicated_config.now().unapplied(),
         gc_need,
         standing_safe_point,
+        unconfirmed_barrier,
+        second_group: pd.membership.second_group(),
         holds: HoldsInForce::default(),
         mutes: Vec::new(),
         shadow: pd.shadow.as_ref().map(|shadow| shadow.state()),

@@ -374,6 +374,7 @@ impl HealthMonitor {
             let question = |planner: &mut Planner, now| {
                 let part = ClusterPart {
                     max_store_down_ms: planner.config().max_store_down_time_ms,
+                    has_hidden_absence: planner.serving(now).has_hidden_absence(),
                     lacks_stores: !planner.short_rules(now).is_empty(),
                     ..ClusterPart::default()
                 };

@@ -10,6 +10,7 @@ use pd_member::availability::CutOff;
 use pd_member::migration::Progress;
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
+use pd_records::gc::GcBarrier;
 use scheduler::{ClusterHealth, Time};
 
 use super::failed_tombstones::FailedTombstone;
@@ -45,6 +46,8 @@ pub struct ClusterPart {
     pub max_store_down_ms: u64,
     /// Whether too few connected stores match some placement rule.
     pub lacks_stores: bool,
+    /// See [`scheduler::Serving::has_hidden_absence`].
+    pub has_hidden_absence: bool,
 }
 
 impl ClusterPart {
@@ -101,6 +104,9 @@ pub struct MemberPart {
     pub gc_need: Option<GcNeed>,
     /// The GC safe point, unless it has advanced lately. Only the leader reads it.
     pub standing_safe_point: Option<u64>,
+    pub unconfirmed_barrier: Option<GcBarrier>,
+    /// Where another group with this cluster's ID responds.
+    pub second_group: Option<String>,
     pub holds: HoldsInForce,
     pub mutes: Vec<api::Mute>,
     /// Set if this member leads and announces a URL that does not work.

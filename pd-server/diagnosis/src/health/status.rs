@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use api::{Check, Code, Health, ReportProgress, Severity, ShadowState, Subject};
 use input::number_text::{bytes, count, duration};
 use pd_member::{MemberState, WrongUrl};
-use scheduler::{ClusterHealth, FindingKind, Survives};
+use scheduler::{ClusterHealth, DrState, FindingKind, Survives};
 
 use super::constructors::{bare, is_plain, of_members, single};
 use super::parts::{ClusterPart, MemberPart};
@@ -67,12 +67,14 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));
         maintenance::apply(&mut found, &member.holds, member.as_of_ms);
         found.extend(schedule_denied::check(&cluster.schedule_denied));
-        found.extend(cluster.dr_status.as_deref().and_then(dr_auto_sync::check));
+        found.extend(cluster.dr_status.iter().flat_map(|it| dr_auto_sync::checks(it, cluster.wall_ms_at)));
     } else if member.serves && member.bootstrapped != Some(false) {
         let summary = "the leader has no data about regions and stores yet".to_owned();
         found.push(single(Code::Learning, summary, "pd-ctl health"));
     }
     if member.serves {
+        found.extend(second_group(member));
+        found.extend(member.unconfirmed_barrier.as_ref().map(garbage::unconfirmed));
         found.extend(others(member));
         found.extend(timestamps(member));
         found.extend(availability::paused(member));
@@ -116,7 +118,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
             stores: part.health.heard.stores,
             stores_expected: part.health.heard.stores_expected,
         }),
-        survives: cluster.and_then(survives).filter(|_| member.holds.all.is_empty()),
+        survives: cluster.and_then(|it| survives(it, member)).filter(|_| member.holds.all.is_empty()),
         work: cluster.map(|part| part.work.clone()).unwrap_or_default(),
         holds: member.holds.all.clone(),
         checks: found,
@@ -130,14 +132,44 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
 
 /// The survey assumes that all replicas work, so its result only holds while no Region or store has a
 /// problem.
-fn survives(cluster: &ClusterPart) -> Option<String> {
+fn survives(cluster: &ClusterPart, member: &MemberPart) -> Option<String> {
     let ClusterHealth { learning, findings, survives, .. } = &cluster.health;
     let has_failed = |it: &scheduler::Finding| it.kind < FindingKind::DrainBlocked;
-    (!learning && !findings.iter().any(has_failed)).then(|| match survives {
-        Survives::Domain(label) => format!("the loss of any one {label}"),
-        Survives::Store => "the loss of any one store".to_owned(),
-        Survives::Nothing => "not even the loss of one store".to_owned(),
-    })
+    let dr = cluster.dr_status.as_deref();
+    if *learning
+        || cluster.has_hidden_absence
+        || findings.iter().any(has_failed)
+        || dr.is_some_and(|it| it.state != DrState::Sync)
+    {
+        return None;
+    }
+    let domain = match survives {
+        Survives::Domain(label) => label,
+        Survives::Store => "store",
+        Survives::Nothing => return Some("not even the loss of one store".to_owned()),
+    };
+    // PD does not know where its members are, so it says how many may be among the losses.
+    let members = match spare_voters(member) {
+        _ if member.shadow.is_some() => String::new(),
+        0 => ", but of no PD member".to_owned(),
+        spare => format!(" and {}", count(spare as u64, "PD member")),
+    };
+    let may_pause = dr.is_some_and(|it| it.census.fragile > 0 || *survives != Survives::Store);
+    let pause = if may_pause { "; DR Auto-Sync may pause writes" } else { "" };
+    Some(format!("the loss of any one {domain}{members}{pause}"))
+}
+
+/// How many more voters may fail, as their leader sees it.
+fn spare_voters(leader: &MemberPart) -> usize {
+    let others = || leader.others.iter().filter(|it| it.votes());
+    let failed = others().filter(|it| it.healthy == Some(false) || it.disk_full || it.lost_entries);
+    (others().count() / 2).saturating_sub(failed.count())
+}
+
+fn second_group(member: &MemberPart) -> Option<Check> {
+    let url = member.second_group.as_ref()?;
+    let summary = format!("a member of another group responds at {url} with this cluster's ID");
+    Some(single(Code::SecondGroup, summary, "stop all members of the group that is not meant to serve"))
 }
 
 fn outdated_shadow(member: &MemberPart) -> Option<Check> {
@@ -174,7 +206,18 @@ fn lead(member: &MemberPart) -> Vec<Check> {
     } else {
         return Vec::new();
     };
-    vec![Check { count: 1, since_ms, oldest_ms: for_ms, next, ..bare(code, summary) }]
+    let outlook = (code == Code::NoLeader && may_continue_alone(member)).then(|| {
+        format!("if those members are lost for good, restart only {} with --force-new-cluster, which keeps its state", member.name)
+    });
+    vec![Check { count: 1, since_ms, oldest_ms: for_ms, next, outlook, ..bare(code, summary) }]
+}
+
+/// Whether this member has a cluster, and too few voters respond for an election.
+fn may_continue_alone(member: &MemberPart) -> bool {
+    let others = || member.others.iter().filter(|it| it.votes());
+    let silent = others().filter(|it| it.healthy == Some(false)).count();
+    let voters = others().count() + usize::from(!member.is_learner);
+    2 * silent >= voters && member.bootstrapped == Some(true) && member.switch.unreplaced.is_empty()
 }
 
 /// Names the voters that must run before a leader can be elected: the silent ones if they are known, or else
@@ -287,9 +330,7 @@ fn others(member: &MemberPart) -> Vec<Check> {
     let mut found = Vec::new();
     let silent: Vec<&MemberState> = member.others.iter().filter(|o| o.healthy == Some(false)).collect();
     let longest_ms = silent.iter().filter_map(|o| o.silent_ms).max();
-    let voters = 1 + member.others.iter().filter(|o| o.votes()).count();
-    let living = voters - silent.iter().filter(|o| o.votes()).count();
-    let spare = living.saturating_sub(voters / 2 + 1);
+    let spare = spare_voters(member);
     found.extend(
         about(&silent, Code::MemberUnreachable, |names| {
             let verb = if silent.len() == 1 { "is" } else { "are" };

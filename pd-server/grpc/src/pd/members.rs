@@ -30,6 +30,10 @@ async fn get_members(call: Call, _: Request<pdpb::GetMembersRequest>) -> RpcResu
     let successors = successors(pd);
     let (leader, members) = if successors.is_empty() {
         let leader = pd.leadership.wait_for_leader().await;
+        let leader = match leader {
+            None => pd.members.leader_after_removal().await,
+            known => known,
+        };
         (leader.as_ref().map(member_to_wire), pd.members.list().iter().map(member_to_wire).collect())
     } else {
         // Clients ignore a list without a leader. If this one is wrong, they ask the members in the list.

@@ -59,6 +59,7 @@ async fn put_store(call: Call, request: Request<wire::PutStoreRequest>) -> RpcRe
     let put = |session: Arc<LeaderSession>, request: wire::PutStoreRequest| async move {
         let cluster = session.cluster()?;
         cluster.put_store(request.store.unwrap_or_default(), author).await?;
+        cluster.wait_for_dr_status().await;
         Ok(wire::PutStoreResponse { header: None, replication_status: replication_status(&cluster) })
     };
     call.leader().lead(request, put).await

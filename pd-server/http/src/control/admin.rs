@@ -86,8 +86,8 @@ async fn raise_ids(session: Session, body: Bytes) -> HttpResult {
         let text = "can only recover alloc id when recovering mark marked";
         return Err(json::error(StatusCode::FORBIDDEN, text));
     }
-    match session.raise_ids(id, Vec::new()).await {
-        Ok(_) => Ok(json::text("")),
+    match session.skip_ids(id).await {
+        Ok(()) => Ok(json::text("")),
         Err(IdError::Reserve(error)) => Err(not_written(&error, &error.to_string())),
         Err(rejected @ (IdError::NotAbove { .. } | IdError::TooHigh(_))) => {
             Err(json::bad_request(rejected.to_string()))

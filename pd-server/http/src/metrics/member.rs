@@ -11,6 +11,7 @@ use pd_cluster::metrics::{Families, Metrics};
 use pd_kv::PD_GROUP;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::Kv;
+use pd_member::backup::backup_age;
 use pd_member::pd::Pd;
 use pd_records::tso;
 use raft_core::{BootTime, Counters};
@@ -38,6 +39,15 @@ pub async fn write(out: &mut Families, pd: &Pd, sessions: &LeaderSessions) {
     write_raft(out, pd);
     write_state(out, pd).await;
     write_queues(out, pd, sessions);
+    write_backups(out, pd);
+}
+
+fn write_backups(out: &mut Families, pd: &Pd) {
+    let help = "Age of this member's newest scheduled snapshot, or the time since its first attempt. 0 without `backup.dir`.";
+    out.gauge("pd_backup_age_seconds", help, backup_age(pd).unwrap_or_default().as_secs_f64());
+    let interval = pd.config.backup.as_ref().map(|it| it.interval).unwrap_or_default();
+    let help = "Interval of scheduled snapshots. 0 without `backup.dir`.";
+    out.gauge("pd_backup_interval_seconds", help, interval.as_secs_f64());
 }
 
 fn write_leading(out: &mut Families, pd: &Pd) {

@@ -78,7 +78,7 @@ async fn holds(session: Session, RawQuery(query): RawQuery) -> V2Result {
 /// Reserves stores for a stop, if they may stop. Their leaders move away, and their replicas are not replaced
 /// while they are silent. A second hold of the same stores by the same person replaces the first. If that
 /// person holds all the stores already, the hold is granted without a check, so ask `ok-to-stop` before you
-/// stop them.
+/// stop them. With DR Auto-Sync, always wait for that check, because the stores must first learn a new state.
 #[utoipa::path(
     post,
     path = "/pd/api/v2/holds",
@@ -114,7 +114,8 @@ async fn hold(session: Session, RawQuery(query): RawQuery, body: Bytes) -> V2Res
     let (cluster, since_ms) = (cluster(&session)?, session.ttl_start_ms());
     let stores = parameters::stores("stores", &selector, &cluster)?;
     let selector = selector.split_whitespace().collect();
-    let hold = Hold { selector, stores, since_ms, until_ms: since_ms + for_s * 1_000, by, user };
+    let hold =
+        Hold { selector, stores, failed: Vec::new(), since_ms, until_ms: since_ms + for_s * 1_000, by, user };
     Arc::clone(&cluster).hold(Arc::clone(&session), hold).await.map_err(rejection)?;
     list(&cluster).await
 }

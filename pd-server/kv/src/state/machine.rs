@@ -39,7 +39,7 @@ const SWEEP_KEY_TIME: Duration = Duration::from_micros(50);
 
 /// How far ahead of the wall clock a bound is raised. A leader that is cut off can give out timestamps for at
 /// most this long.
-const BOUND_AHEAD_NS: u64 = 3_000_000_000;
+pub const BOUND_AHEAD_NS: u64 = 3_000_000_000;
 
 /// Shortest distance between a window's start and its bound. It matters if the wall clock is behind the saved
 /// bound.

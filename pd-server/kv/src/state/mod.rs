@@ -36,7 +36,7 @@ pub use audited::{readable as readable_name, record_changes};
 use bytes::Bytes;
 pub use command::TimestampBound;
 pub use hash::StateHash;
-pub use machine::{BOUND_ROOM_NS, Machine};
+pub use machine::{BOUND_AHEAD_NS, BOUND_ROOM_NS, Machine};
 pub use model::{Event, EventKind, KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 use pd_limits::DISPLAY_READS_MAX;
 use raft_core::{Busy, Durations, ProposeError, Tally};

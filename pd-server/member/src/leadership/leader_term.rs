@@ -241,7 +241,12 @@ impl LeaderTerm {
         if !self.begin_copy(first_revision(restored.revision, restored.bound_ns)).await? {
             return Ok(cluster_id);
         }
-        info!(cluster_id, records, "restoring the state from a snapshot; scheduling is halted");
+        info!(
+            cluster_id,
+            records,
+            halts_scheduling = restored.halts_scheduling,
+            "restoring the state from a snapshot"
+        );
         let mut parts = restored.parts().map_err(failed)?;
         loop {
             let read = tokio::task::spawn_blocking(move || parts.next_part().map(|part| (part, parts)));

@@ -224,6 +224,10 @@ async fn handshake_with(directory: &MemberDirectory, other: &Member) -> bool {
         Err(HandshakeFailure::Refused(refused)) => {
             debug!(member = other.name, reason = refused.reason, "handshake failed");
             if let Some(removal_notice) = refused.removal_notice {
+                // A URL that only `initial-cluster` still names may be in use for a rehearsal.
+                if other.id != MemberId::default() {
+                    directory.handle_succession_notice(&removal_notice, url);
+                }
                 // If this member runs while it is removed, it learns of the removal within this time, from
                 // its own state or from the leader's notice.
                 sleep(BETTER_NOTICE_WITHIN).await;

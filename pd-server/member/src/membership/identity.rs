@@ -89,6 +89,9 @@ pub struct MemberIdentity {
     /// The sender encrypts its data at rest.
     #[prost(bool, tag = "26")]
     pub encrypts: bool,
+    /// Only in the notice for a member of a lost group: when the sender's took its place, in ms since 1970.
+    #[prost(uint64, tag = "27")]
+    pub recovered_ms: u64,
 }
 
 /// Identifies one of the members that have agreed to begin the group.
@@ -216,7 +219,7 @@ pub(crate) fn check_handshake(
 /// records.
 ///
 /// The cluster ID proves nothing here, since a restored group has the ID of the lost one. Member IDs do,
-/// because they are random and no snapshot file contains them: a sender that found this member in the group
+/// because they are random and a restored group takes over none: a sender that found this member in the group
 /// when it joined is in the same group. The one exception is a data directory whose join was interrupted and
 /// that then joined another group, because both groups list its ID. So the sender must also know a second
 /// member of this group, present or removed.

@@ -27,6 +27,7 @@ impl Membership {
                 clients,
                 self.follow_priorities(term),
                 self.check_urls(),
+                self.search_second_group(),
                 self.look_after(term)
             );
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use disk::Space;
@@ -54,6 +54,10 @@ pub struct MemberDirectory {
     pub(crate) stray_tikv_pd: StrayTikvPd,
     /// Why the last scheduled snapshot failed. Empty if it did not.
     pub(crate) backup_problem: Mutex<String>,
+    /// When this member wrote its newest scheduled snapshot, or else when it found that it has none.
+    pub(crate) last_backup: Mutex<Option<SystemTime>>,
+    /// Outdated unless this member leads.
+    pub(super) second_group: Mutex<Option<String>>,
     /// A shadow has no other members and serves no stores, so its URLs need no checks.
     pub(crate) is_shadow: bool,
     pub(crate) data_dir: Arc<DataDir>,
@@ -114,6 +118,8 @@ impl MemberDirectory {
             file_mistakes: shortened(config.file_mistakes.join("; ")),
             stray_tikv_pd: StrayTikvPd::default(),
             backup_problem: Mutex::default(),
+            last_backup: Mutex::default(),
+            second_group: Mutex::default(),
             is_shadow: config.shadow.is_some(),
             data_dir,
             recorded: ArcSwap::from_pointee(MemberRecords::read(&view)),
@@ -197,6 +203,7 @@ impl MemberDirectory {
             stray_tikv_pd: shortened(self.stray_tikv_pd.sign().unwrap_or_default()),
             backup_problem: shortened(self.backup_problem.lock().clone()),
             encrypts: self.encrypts,
+            recovered_ms: 0,
         }
     }
 
@@ -314,7 +321,7 @@ impl MemberDirectory {
     }
 
     /// Ends the process. Only the first reason is reported.
-    fn end_membership(&self, membership_end: MembershipEnd) {
+    pub(super) fn end_membership(&self, membership_end: MembershipEnd) {
         self.membership_end.send_if_modified(|known| {
             let is_first = known.is_none();
             if is_first {
@@ -449,6 +456,12 @@ impl MemberDirectory {
 
     pub(crate) fn agreement(&self) -> Option<Agreement> {
         self.data_dir.record().group
+    }
+
+    /// Whether all other members have joined after this one.
+    pub fn is_eldest(&self) -> bool {
+        let others = self.others();
+        self.agreement().is_some_and(|it| it.members.iter().all(|old| !others.contains_key(&old.member_id)))
     }
 
     /// Saves an agreement durably.

@@ -10,6 +10,7 @@ use proto::pdpb;
 use tracing::warn;
 
 use super::identity::MemberIdentity;
+use super::other_group::Predecessor;
 use crate::{Member, MemberId};
 
 /// The members of the group, and those that were removed permanently.
@@ -20,6 +21,7 @@ pub(crate) struct MemberRecords {
     /// Names of removed members. Their IDs are never used again. The map grows by one with each removal by an
     /// administrator, so it needs no limit.
     pub removed: BTreeMap<MemberId, String>,
+    pub predecessor: Option<Predecessor>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +41,7 @@ impl MemberRecords {
         let mut member_records = Self::default();
         let Some(cluster_id) = view.cluster_id() else { return member_records };
         let keys = Keys::new(cluster_id);
+        member_records.predecessor = Predecessor::read(view, &keys);
         for kv in records(view, &KeyRange::between(keys.removed_members(), keys.removed_members_end())) {
             if let Some(record) = decode(kv) {
                 member_records.removed.insert(MemberId(record.member_id), record.name);
@@ -196,6 +199,10 @@ fn decode(kv: KeyValue) -> Option<pdpb::Member> {
             warn!(key = %String::from_utf8_lossy(&kv.key), %error, "a member's record cannot be read");
         })
         .ok()
+}
+
+pub(super) fn parse_member(record: &[u8]) -> Option<Member> {
+    pdpb::Member::decode(record).ok().map(from_record)
 }
 
 pub fn to_record(member: &Member) -> pdpb::Member {

@@ -7,6 +7,7 @@ use raft_core::{GroupStatus, Role};
 
 use super::member_directory::MemberDirectory;
 use super::membership_end::MembershipEnd;
+use super::other_group;
 use crate::{Member, MemberId, MemberRole, MemberState, WrongUrl};
 
 /// The leader considers a member healthy if it received a message from it within this time, which is that of
@@ -120,6 +121,15 @@ impl Members {
     /// Why this member has left its group. `None` while it takes part.
     pub fn ended_membership(&self) -> Option<MembershipEnd> {
         self.directory.membership_end().borrow().clone()
+    }
+
+    /// A removed member hears from no leader, but clients ignore a list of members without one. So it asks.
+    pub async fn leader_after_removal(&self) -> Option<Member> {
+        self.ended_membership()?;
+        let others: Vec<Member> = self.directory.others().into_values().collect();
+        let name =
+            other_group::leader(self.directory.tls(), &others, self.directory.identity().cluster_id).await?;
+        others.into_iter().find(|other| other.name == name)
     }
 
     /// Replaces the member IDs in a text of the Raft core with the members' names.

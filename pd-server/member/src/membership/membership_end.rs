@@ -19,6 +19,8 @@ pub enum MembershipEndReason {
     /// The log lacks entries that the member has acknowledged (rule 3). With its vote, the group could lose
     /// data that it has acknowledged. The member has already stopped taking part.
     EntriesLost,
+    /// A recovered group has taken the place of this one.
+    Superseded,
 }
 
 /// How a member learned that it was removed.

@@ -11,6 +11,7 @@ pub(crate) mod member_records;
 pub(crate) mod members;
 pub(crate) mod membership_end;
 mod newcomer;
+pub(crate) mod other_group;
 pub(crate) mod ping;
 pub(crate) mod policy;
 pub(crate) mod raft_directory;

@@ -50,7 +50,7 @@ impl Handshake for RaftDirectory {
         };
         let id = MemberId(theirs.member_id);
         if !directory.is_removed(id) {
-            return Bytes::new();
+            return directory.succession_notice(&theirs).map(|notice| notice.to_bytes()).unwrap_or_default();
         }
         directory.identity().removal_notice(id).to_bytes()
     }

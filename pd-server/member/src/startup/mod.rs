@@ -9,6 +9,7 @@
 
 pub(crate) mod catch_up;
 pub(crate) mod clock_check;
+pub(crate) mod force;
 pub(crate) mod joining;
 pub(crate) mod start_error;
 pub(crate) mod waiting;
@@ -17,7 +18,7 @@ use std::collections::BTreeSet;
 
 use pd_kv::PD_GROUP;
 use pd_kv::data_dir::{AgreedMember, DataDir, DataDirError};
-use pd_kv::state::Machine;
+use pd_kv::state::{Machine, StateView};
 use pd_records::config::{Config, ServerUrl};
 use proto::eraftpb::ConfState;
 use raft_core::{GroupConfig, Runtime, Start};
@@ -142,6 +143,13 @@ async fn begin_unless_one_runs(
         }
         Err(error) => Err(error),
     }
+}
+
+/// This can take long: it waits for space on a full disk, and converts a state of format 1.
+pub(crate) async fn open_state(data_dir: &DataDir) -> Result<(Machine, StateView), StartError> {
+    let (state, space) = (data_dir.state(), data_dir.space().clone());
+    let opened = tokio::task::spawn_blocking(move || Machine::open(state, &space)).await;
+    opened.map_err(std::io::Error::other)?.map_err(StartError::of_state)
 }
 
 pub fn texts(urls: &[ServerUrl]) -> BTreeSet<String> {

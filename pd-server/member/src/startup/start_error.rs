@@ -53,6 +53,13 @@ pub enum StartError {
     /// The cluster of a running tikv/pd cannot be read.
     #[error("--shadow {url}: {reason}")]
     Shadow { url: String, reason: String },
+    #[error("--force-new-cluster: {0}")]
+    Force(String),
+    #[error(
+        "the snapshot's group still has the leader {leader}, and a restore at its peer URL {url} would stop it. To \
+         replace one member, use --join instead. For a rehearsal, use other URLs"
+    )]
+    GroupStillServes { leader: String, url: String },
     /// The URLs in `join` belong to different clusters.
     #[error(transparent)]
     OtherClusters(#[from] OtherClusters),
@@ -85,6 +92,8 @@ impl StartError {
         match self {
             Self::DataDir(error) => error.is_final(),
             Self::OtherClusters(_) | Self::Lost(_) => true,
+            // A service manager that kept trying would succeed during the group's next outage.
+            Self::Force(_) | Self::GroupStillServes { .. } => true,
             Self::State(_)
             | Self::StateInaccessible { .. }
             | Self::Io(_)

@@ -182,9 +182,9 @@ sections! {
         label_key: String = String::new(), AtOnce, "store label that identifies the data centre";
         primary: String = String::new(), AtOnce, "label value of the primary data centre";
         dr: String = String::new(), AtOnce, "label value of the disaster recovery (DR) data centre";
-        primary_replicas: i64 = 0, AtOnce,
-            "number of replicas in the primary data centre; 0 derives it from the placement rules", range: "0..";
-        dr_replicas: i64 = 0, AtOnce, "number of replicas in the DR data centre; 0 derives it from the placement rules", range: "0..";
+        primary_replicas: i64 = 0, Unneeded,
+            "number of replicas in the primary data centre; PD counts those of each Region", range: "0..";
+        dr_replicas: i64 = 0, Unneeded, "number of replicas in the DR data centre; PD counts those of each Region", range: "0..";
         wait_store_timeout: ReadableDuration = minutes(1), AtOnce,
             "how long a store can go without a heartbeat before it counts as lost; losing the DR data centre makes replication asynchronous", range: "1s..";
         wait_recover_timeout: ReadableDuration = seconds(0), AtOnce, "minimum time that replication stays asynchronous";
@@ -225,13 +225,11 @@ impl ReplicationMode {
         missing.into_iter().find(|(_, value)| value.is_empty()).map(|(name, _)| name)
     }
 
-    /// Whether the data centres are the same ones. After a change, they are not known to be in sync.
+    /// Whether TiKV tells the data centres apart in the same way. Which one is the primary does not matter to
+    /// it.
     pub(super) fn has_same_centres(&self, other: &Self) -> bool {
-        let centres = |mode: &Self| {
-            let DrAutoSync { label_key, primary, dr, .. } = mode.dr_auto_sync.clone();
-            (mode.is_dr_auto_sync(), label_key, primary, dr)
-        };
-        centres(self) == centres(other)
+        self.is_dr_auto_sync() == other.is_dr_auto_sync()
+            && self.dr_auto_sync.label_key == other.dr_auto_sync.label_key
     }
 
     /// Checks the settings of DR Auto-Sync. The mode may be selected before the data centres are described,
@@ -244,7 +242,8 @@ impl ReplicationMode {
             return Err(text.into());
         }
         let DrAutoSync { primary, dr, .. } = &self.dr_auto_sync;
-        if self.is_dr_auto_sync() && primary == dr {
+        // When they swap their roles, both have the same name between two commands.
+        if self.is_dr_auto_sync() && !before.is_dr_auto_sync() && primary == dr {
             return Err(format!("dr should be another data centre than primary, not {dr:?}, too").into());
         }
         Ok(())

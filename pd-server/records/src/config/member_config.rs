@@ -15,7 +15,7 @@ sections! {
         advertise_peer_urls: Option<String> = None, AtStart, "URLs that other members use to reach this member";
         name: Option<String> = None, AtStart, "name of this member, which must be unique in the group";
         data_dir: Option<String> = None, AtStart, "directory for the member's data";
-        force_new_cluster: bool = false, NotYet, "start as a new single-member group";
+        force_new_cluster: bool = false, NotYet, "continue as the only member; use the flag `--force-new-cluster` instead";
         enable_grpc_gateway: bool = true, AtStart, "serve etcd's JSON gateway";
         initial_cluster: Option<String> = None, AtStart,
             "the initial members; after the first start, their URLs are only used to look for the leader";

@@ -94,6 +94,9 @@ pub struct Config {
     pub name: String,
     /// Directory for all data of the member.
     pub data_dir: PathBuf,
+    /// The directory that `--data-dir` names. After a switch in place, `data_dir` is a subdirectory of it.
+    pub named_data_dir: PathBuf,
+    pub force_new_cluster: bool,
     /// URLs to listen on for clients.
     pub client_urls: Vec<ServerUrl>,
     /// URLs to listen on for other members.
@@ -303,10 +306,6 @@ impl Config {
             let reason = "one member takes the cluster over; start it without join and without other members in initial-cluster, and let the others join afterwards";
             return Err(wrong(flag, reason));
         }
-        if flags.force_new_cluster {
-            let reason = "a group cannot continue without a majority of its members; restart the other members, or create a new group with pd-ctl snapshot restore";
-            return Err(wrong("--force-new-cluster", reason));
-        }
         let owned = [
             ("client-urls", &client_urls),
             ("peer-urls", &peer_urls),
@@ -365,6 +364,8 @@ impl Config {
         }
         Ok(Self {
             name,
+            named_data_dir: data_dir.clone(),
+            force_new_cluster: flags.force_new_cluster,
             data_dir,
             client_urls: advertised::to_bind(&client_urls),
             peer_urls: if shadow.is_some() { Vec::new() } else { advertised::to_bind(&peer_urls) },

@@ -349,7 +349,6 @@ fn errors_name_the_setting_and_the_expected_value() {
         ("", "data-dir = \"new\u{a0}\"", "data-dir: new\u{a0} has the invisible character U+00A0"),
         ("", "name = \"pd\u{200b}\"", "has the invisible character U+200B"),
         ("", "election-interval = \"1000h\"", "election-interval: must be at most 50s"),
-        ("--force-new-cluster", "", "--force-new-cluster: a group cannot continue without a majority"),
     ];
     for (line, file, words) in table {
         let error = load(line, file).expect_err(&format!("{line} {file}")).to_string();

@@ -295,7 +295,7 @@ impl SafePoints {
             }
         };
         self.change(alone, leader, checked, |state| {
-            let (ts, txn) = (barrier.ts, state.txn_safe_point);
+            let (ts, txn) = (barrier.ts, state.lowest_barrier(&barrier.id, leader.now_s));
             let barriers = match scope {
                 _ if ts >= txn => state.barriers_of(scope),
                 BarrierScope::One(_) => return Err(GcError::BarrierTooOld { ts, txn }),
@@ -355,13 +355,15 @@ impl SafePoints {
             ..=0 => self.delete_barrier(leader, barriers, &request.id).await.map(drop),
             _ => self.set_barrier(leader, barriers, request).await.map(drop),
         };
-        match done {
-            Ok(()) | Err(GcError::BarrierTooOld { .. } | GcError::GlobalBarrierTooOld { .. }) => {}
+        // These clients learn of a rejection only from a safe point above their own.
+        let lowest = match done {
+            Ok(()) => 0,
+            Err(GcError::BarrierTooOld { txn, .. } | GcError::GlobalBarrierTooOld { txn, .. }) => txn,
             Err(error) => return Err(error),
-        }
+        };
         let _unchanged = self.changing.lock().await;
         let state = self.read(leader.keys, move |kv, keys| scope.read_safe_points(kv, keys)).await?;
-        Ok(ServiceSafePoint::of(&state.worker(), scope))
+        Ok(ServiceSafePoint::of(&GcBarrier { ts: lowest.max(state.txn_safe_point), ..state.worker() }, scope))
     }
 
     /// The garbage collector asks how far it may go.
@@ -464,6 +466,12 @@ pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<Blocker>, 
     Ok(oldest)
 }
 
+/// The oldest barrier from before a recovery whose data may be gone, apart from those of single keyspaces.
+pub fn unconfirmed_barrier(kv: &Kv, keys: &Keys, now_s: i64) -> Option<GcBarrier> {
+    GcScope::Unified.read_safe_points(kv, keys).ok()?.recovery?;
+    GcScope::Unified.read(kv, keys).ok()?.unconfirmed_barrier(now_s).cloned()
+}
+
 /// The GC safe point, unless it has never been set or has advanced within the history that is still kept,
 /// which is about an hour.
 pub fn standing_safe_point(kv: &Kv, keys: &Keys) -> Result<Option<u64>, KvError> {
@@ -510,12 +518,7 @@ impl GcState {
     /// even if the transaction safe point is ahead, because clients write that key without regard to
     /// barriers.
     fn oldest_barrier_ts(&self, now_s: i64) -> u64 {
-        let barriers = self.barriers.iter().chain(&self.global_barriers);
-        barriers
-            .filter(|barrier| !barrier.has_expired(now_s))
-            .map(|barrier| barrier.ts)
-            .min()
-            .unwrap_or(u64::MAX)
+        self.live_barriers(now_s).map(|barrier| barrier.ts).min().unwrap_or(u64::MAX)
     }
 
     /// The transaction safe point, as clients up to v8.5 know it.

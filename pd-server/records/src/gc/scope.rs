@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
+use pd_kv::restore::Recovery;
 use pd_kv::state::{KeyRange, Kv, Op};
 use serde::Deserialize;
 
@@ -10,6 +11,10 @@ use super::barrier::{BarrierScope, GcBarrier};
 use super::blocker::Blocker;
 use super::{GC_WORKER, GcError};
 use crate::keyspaces::{self, KEYSPACE_ID_MAX, NO_KEYSPACE_ID};
+use crate::tso::LOGICAL_BITS;
+
+/// TiDB keeps old versions for at least this time.
+const GC_LIFE_TIME_MS: u64 = 600_000;
 
 /// Data whose garbage is collected together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +47,8 @@ pub struct GcState {
     pub global_barriers: Vec<GcBarrier>,
     /// TiDB servers with the start timestamps of their oldest transactions.
     pub min_start_ts: Vec<(String, u64)>,
+    /// Set after a recovery, until the GC safe point advances. The lost group's may have been higher.
+    pub(super) recovery: Option<Recovery>,
     /// The record of the transaction safe point. Other programs write it, too.
     pub(super) txn_record: Option<Bytes>,
 }
@@ -103,12 +110,22 @@ impl GcScope {
         }
     }
 
-    /// The GC safe point, or 0 if it was never set.
-    pub(crate) fn read_gc(self, kv: &Kv, keys: &Keys) -> Result<u64, GcError> {
-        let key = match self {
+    fn gc_key(self, keys: &Keys) -> Bytes {
+        match self {
             Self::Unified => keys.gc_safe_point(),
             Self::Keyspace(id) => keys.keyspace_gc_safe_point(id),
-        };
+        }
+    }
+
+    /// TiDB remembers its last safe point and never sets a lower one, so the next one ends the doubt.
+    fn unconfirmed_recovery(self, kv: &Kv, keys: &Keys) -> Result<Option<Recovery>, GcError> {
+        let Some((recovery, revision)) = Recovery::read(kv, keys)? else { return Ok(None) };
+        Ok(kv.get(&self.gc_key(keys))?.is_none_or(|it| it.mod_revision <= revision).then_some(recovery))
+    }
+
+    /// The GC safe point, or 0 if it was never set.
+    pub(crate) fn read_gc(self, kv: &Kv, keys: &Keys) -> Result<u64, GcError> {
+        let key = self.gc_key(keys);
         let Some(found) = kv.get(&key)? else { return Ok(0) };
         match self {
             Self::Unified => keys::decode_hex(&found.value).map_err(|error| GcError::broken(&key, &error)),
@@ -131,7 +148,8 @@ impl GcScope {
         let gc_safe_point = self.read_gc(kv, keys)?;
         // A client can lower the record, but the versions below the GC safe point may already be gone.
         let txn_safe_point = txn_safe_point.max(gc_safe_point);
-        Ok(GcState { gc_safe_point, txn_safe_point, txn_record, ..GcState::default() })
+        let recovery = self.unconfirmed_recovery(kv, keys)?;
+        Ok(GcState { gc_safe_point, txn_safe_point, recovery, txn_record, ..GcState::default() })
     }
 
     pub fn read(self, kv: &Kv, keys: &Keys) -> Result<GcState, GcError> {
@@ -152,6 +170,29 @@ impl GcScope {
 }
 
 impl GcState {
+    /// The lowest timestamp at which this service may set a barrier. After a recovery, it may still renew its
+    /// own, because a rejection would end a changefeed for good.
+    pub(super) fn lowest_barrier(&self, service: &str, now_s: i64) -> u64 {
+        let floor = self.recovery.map_or(0, |recovery| {
+            let recent = recovery.at_ms.saturating_sub(GC_LIFE_TIME_MS) << LOGICAL_BITS;
+            let kept = self
+                .live_barriers(now_s)
+                .filter(|it| recovery.trusts_barriers || it.ts >= recent || it.id == service);
+            kept.map(|it| it.ts).fold(recovery.at_ms << LOGICAL_BITS, u64::min)
+        });
+        floor.max(self.txn_safe_point)
+    }
+
+    /// The oldest barrier beyond which the lost group may have collected garbage.
+    pub(super) fn unconfirmed_barrier(&self, now_s: i64) -> Option<&GcBarrier> {
+        let recovered = self.recovery?.at_ms << LOGICAL_BITS;
+        self.live_barriers(now_s).filter(|it| it.ts < recovered).min_by_key(|it| it.ts)
+    }
+
+    pub(super) fn live_barriers(&self, now_s: i64) -> impl Iterator<Item = &GcBarrier> {
+        self.barriers.iter().chain(&self.global_barriers).filter(move |it| !it.has_expired(now_s))
+    }
+
     /// The barrier or transaction that needs the oldest snapshots.
     pub fn blocker(&self, now_s: i64) -> Option<Blocker> {
         let own = self.barriers.iter().map(|barrier| (barrier, false));

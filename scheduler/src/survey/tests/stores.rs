@@ -241,9 +241,9 @@ fn no_store_may_stop_while_another_hangs_is_full_or_is_not_reached() {
             StoreStats { store: StoreId(2), capacity_bytes, available_bytes, ..StoreStats::default() };
         change(&mut stats);
         scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
-        let input = scene.planner.stop_input(scene.now).with_unreached(unreached);
-        assert!(input.check(&[StoreId(2)].into(), 0).is_safe(), "the sick store itself may stop");
-        input.check(&[StoreId(1)].into(), 0).named.pop().map(|(_, absent)| absent[0].1)
+        let input = scene.planner.serving(scene.now).with_unreached(unreached);
+        assert!(input.check_stop(&[StoreId(2)].into(), 0).is_safe(), "the sick store itself may stop");
+        input.check_stop(&[StoreId(1)].into(), 0).named.pop().map(|region| region.absent[0].1)
     };
     assert_eq!(absent(|_| (), None), None);
     assert_eq!(absent(|stats| stats.slow_score = 100, None), Some(Absence::Slow));

@@ -18,6 +18,7 @@ pub mod service;
 pub mod stops;
 pub mod store_keys;
 mod timestamps;
+mod two_sites;
 mod watches;
 mod wrong_input;
 
@@ -34,6 +35,9 @@ pub fn start(world: &'static World) -> Vec<(&'static str, JoinHandle<()>)> {
     one_leader::check_leases(world);
     if world.plan.has_holds {
         return vec![("holds", spawn_local(holds::check(world).boxed_local()))];
+    }
+    if world.plan.has_sites {
+        return vec![("two_sites", spawn_local(two_sites::check(world).boxed_local()))];
     }
     let has_stores = world.plan.stores > 0;
     let sometimes = || !world.plan.is_bare && percent(if has_stores { 40 } else { 60 });

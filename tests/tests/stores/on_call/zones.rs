@@ -28,7 +28,14 @@ async fn a_lost_zone_of_100_stores_is_one_short_entry() -> Result<()> {
     scene.expect("loss store zone=z2", 0, "if 100 stores fail now, 600 regions would lose quorum").await?;
     scene.expect("ok-to-stop 2", 1, "is not connected").await?;
     scene.expect("maintenance set upgrade 1", 0, &format!("warning: {lost}")).await?;
-    scene.expect("hold zone=z1 --for 2h", 0, "on hold: zone=z1").await?;
+    scene.expect("hold zone=z1 --for 2h", 0, "had already failed").await?;
+    scene.until("status", 1, "a hold delays the repair").await?;
+    for order in ["--auto-detect", "1"] {
+        scene
+            .expect(&format!("unsafe remove-failed-stores {order}"), 1, "PD gets no heartbeats from")
+            .await?;
+    }
+    scene.expect("store 1", 0, "Disconnected").await?;
     scene.cluster.passed()
 }
 

@@ -31,6 +31,8 @@ const STANDSTILL: Duration = Duration::from_secs(15);
 /// Followers count as lagging for a moment after their leader has moved, so a new hold waits this long for a
 /// yes.
 const SETTLING: Duration = Duration::from_secs(10);
+/// Stores learn a state of DR Auto-Sync with one heartbeat, and confirm it with the next.
+const DR_SETTLING: Duration = Duration::from_secs(60);
 /// If `hold` takes longer, it says what an interruption leaves behind.
 const NOTE_AFTER: Duration = Duration::from_secs(1);
 
@@ -225,6 +227,9 @@ async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Com
     })?;
     let state = match leaders {
         _ if !check.ok => check.summary,
+        _ if !hold.failed.is_empty() => {
+            format!("the hold delays the repair of stores that had already failed: {}", ids(&hold.failed))
+        }
         0 if !check.reasons.is_empty() => check.summary,
         0 => "the stores lead no regions and may stop".to_owned(),
         _ => format!(
@@ -243,10 +248,11 @@ async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Com
 
 /// Repeats the check for up to `patience`, until it says yes.
 async fn settled_check(session: &Session, selector: &str, patience: Duration) -> Result<StopCheck, Failure> {
-    let deadline = Instant::now() + patience;
+    let began = Instant::now();
     loop {
         let check = stop_check(session, selector, "").await.map(|(_, check)| check);
-        if check.as_ref().is_ok_and(|check| check.ok) || Instant::now() >= deadline {
+        let patience = if check.as_ref().is_ok_and(|it| it.awaits_dr_state) { DR_SETTLING } else { patience };
+        if check.as_ref().is_ok_and(|check| check.ok) || began.elapsed() >= patience {
             return check;
         }
         sleep(2 * POLL).await;

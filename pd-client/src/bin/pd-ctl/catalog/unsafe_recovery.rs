@@ -44,7 +44,7 @@ pub fn command() -> Command {
                 .persistent_flag(Flag::switch(
                     "auto-detect",
                     None,
-                    "remove all stores that send no heartbeats, and recover regions with damaged logs",
+                    "give up the stores that are unknown or were deleted with --lost, and recover regions with damaged logs",
                 )),
         ],
     )

@@ -89,6 +89,10 @@ fn statuses() -> [Health; 13] {
             pauses_splits: false,
             recovered_regions: 3,
             all_regions: 8,
+            census: scheduler::SiteCensus { waiting: 2, awaited: [StoreId(4)].into(), ..Default::default() },
+            wait_store_timeout: Duration::from_secs(60),
+            uninformed: Vec::new(),
+            has_one_name: false,
         })),
         ..whole()
     };
@@ -123,6 +127,8 @@ fn statuses() -> [Health; 13] {
         clock_ahead_ms: 40,
         timestamps_ahead_ms: 20_000,
         unapplied: vec![Unapplied { name: "a.b", value: "[]".into(), undo: Vec::new() }],
+        second_group: Some("http://10.0.0.2:2379".into()),
+        unconfirmed_barrier: Some(barrier.clone()),
         gc_need: Some(Ok(Blocker::Barrier { barrier, is_global: false })),
         ..leader()
     };

@@ -1,15 +1,17 @@
 //! Combines the data of all stores, and creates the records with which a new PD group continues their
 //! cluster.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api::ClusterKeys;
+use input::key_text::Table;
 use pd_client::Timestamp;
 use prost::Message;
 use proto::metapb::{self, NodeState, Peer, PeerRole};
 use serde_json::json;
 
 use super::store::{HeldRegion, StoreFacts};
+use super::tiflash;
 
 /// Every TiKV that responds to the calls of `store.rs` has at least this version. No call returns the real
 /// one, and stores report it when they restart. A version that is too high would keep them out.
@@ -49,6 +51,7 @@ struct NewestRegion {
     /// Version, membership version and number of peers. A new peer may not know all others yet.
     epoch: (u64, u64, usize),
     peers: Vec<Peer>,
+    table: Option<Table>,
 }
 
 impl ClusterFacts {
@@ -84,7 +87,7 @@ impl ClusterFacts {
         let epoch = (epoch.version, epoch.conf_ver, region.peers.len());
         let known = self.regions.entry(region.id).or_default();
         if epoch >= known.epoch {
-            *known = NewestRegion { epoch, peers: region.peers };
+            *known = NewestRegion { epoch, table: Table::of(&region.start_key), peers: region.peers };
         }
     }
 
@@ -100,6 +103,32 @@ impl ClusterFacts {
             *missing.entry(peer.store_id).or_default() += 1;
         }
         missing
+    }
+
+    /// The missing stores that have only learners, and only of tables. TiFlash cannot be asked.
+    pub fn tiflash(&self) -> BTreeSet<u64> {
+        let mut stores: BTreeSet<u64> = self.missing().into_keys().collect();
+        for region in self.regions.values() {
+            for peer in
+                region.peers.iter().filter(|it| it.role() != PeerRole::Learner || region.table.is_none())
+            {
+                stores.remove(&peer.store_id);
+            }
+        }
+        stores
+    }
+
+    /// The most replicas that any Region of each table has on these stores.
+    fn replicas_on(&self, stores: &BTreeSet<u64>) -> BTreeMap<Table, usize> {
+        let mut tables = BTreeMap::new();
+        for region in self.regions.values() {
+            let count = region.peers.iter().filter(|peer| stores.contains(&peer.store_id)).count();
+            if let Some(table) = region.table.filter(|_| count > 0) {
+                let most = tables.entry(table).or_default();
+                *most = count.max(*most);
+            }
+        }
+        tables
     }
 
     /// The number of voters that most Regions have.
@@ -138,6 +167,17 @@ impl ClusterFacts {
         for (id, row) in &self.stores {
             records.insert(keys.store(*id), store_record(*id, &row.address, now_ms).encode_to_vec());
         }
+
+        // TiFlash deletes the files in S3 of any write node that PD does not list.
+        let tiflash = self.tiflash();
+        for id in &tiflash {
+            let labels = vec![metapb::StoreLabel { key: "engine".into(), value: "tiflash".into() }];
+            records.insert(
+                keys.store(*id),
+                metapb::Store { labels, ..store_record(*id, "", now_ms) }.encode_to_vec(),
+            );
+        }
+        records.extend(tiflash::rules(&keys, &self.replicas_on(&tiflash), replicas));
         records
     }
 
@@ -206,6 +246,22 @@ mod tests {
         assert_eq!(refused, "store-5:20160 belongs to cluster 8, but store-1:20160 to cluster 7");
         let twice = StoreFacts { address: "other:1".into(), ..store(2, 7, Vec::new()) };
         assert_eq!(cluster.add(twice).unwrap_err(), "store-2:20160 and other:1 are both store 2");
+    }
+
+    #[test]
+    fn a_missing_store_with_only_learners_keeps_its_record_and_its_rules() {
+        let (mut cluster, mut held) = (ClusterFacts::default(), region(10, 4, &[1, 2, 9]));
+        held.region.start_key = Table { keyspace: None, id: 80 }.rows_key().into();
+        held.region.peers[2].set_role(PeerRole::Learner);
+        cluster.add(store(1, 7, vec![held])).unwrap();
+        let (records, keys) = (cluster.records(NOW_MS), ClusterKeys::new(7));
+        assert!(records.contains_key(&keys.store(9)) && !records.contains_key(&keys.store(2)));
+        let key = keys.under(&format!("rules/{}-{}", hex::encode("tiflash"), hex::encode("table-80-r")));
+        let rule: serde_json::Value = serde_json::from_slice(&records[&key]).unwrap();
+        assert_eq!(
+            (&rule["count"], &rule["start_key"]),
+            (&json!(1), &json!("7480000000000000ff505f720000000000fa"))
+        );
     }
 
     #[test]

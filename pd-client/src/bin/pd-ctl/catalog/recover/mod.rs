@@ -3,6 +3,7 @@
 
 mod cluster;
 mod store;
+mod tiflash;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -194,7 +195,11 @@ fn text(path: &Path, cluster: &ClusterFacts, missing: &BTreeMap<u64, u64>, now_m
     text.push_str(&format!("  max-replicas {}, as most Regions have\n", cluster.replicas()));
     let restart = "restart each store before you enable scheduling, so that it reports its labels";
     let mut notes = vec![restart.to_owned()];
+    let tiflash = cluster.tiflash();
     notes.extend(missing.iter().map(|(id, regions)| {
+        if tiflash.contains(id) {
+            return format!("store {id} has only learners, so it is registered as TiFlash, with rules for its tables; restart it too");
+        }
         format!(
             "{regions} Regions have replicas on store {id}, which PD replaces unless it registers before that"
         )

@@ -1,0 +1,122 @@
+//! Counts the Regions by how they are spread over two data centres, for DR Auto-Sync.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Purpose, Replica, Replicas, Serving};
+use crate::model::{PeerRole, StoreHealth, StoreId};
+
+/// The data centres, and what the stores have been told about them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sites {
+    /// Stores with the same value of the label have the same number. Those without the label have none.
+    pub of_stores: BTreeMap<StoreId, usize>,
+    pub dr: BTreeSet<StoreId>,
+    /// TiKV sends Raft messages only to these stores, unless there are none.
+    pub available: BTreeSet<StoreId>,
+    /// No write waits for a second data centre.
+    pub is_async: bool,
+}
+
+/// A replica is *lost* once it has been out of reach for `wait-store-timeout`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SiteCensus {
+    /// Regions with a quorum that have a working voter in only one data centre.
+    pub waiting: u64,
+    /// The stores for which they wait.
+    pub awaited: BTreeSet<StoreId>,
+    /// For how long the first of them has been out of reach, in ms.
+    pub waited_ms: u64,
+    /// Regions with a quorum whose voters in one data centre are all lost.
+    pub blocked: u64,
+    /// Regions that would be blocked, or are, because of a store on hold.
+    pub held: u64,
+    /// Regions that are not proven to have a working voter in two data centres.
+    pub unproven: u64,
+    /// Those among them that wait for a store to send heartbeats.
+    pub silent: u64,
+    /// Regions that need DR's running stores, for their quorum or for a repair.
+    pub needing_dr: u64,
+    /// Regions without any voter in DR, or with all of them there.
+    pub in_one_site: u64,
+    /// Regions that one more failed store could block.
+    pub fragile: u64,
+    /// The stores outside of DR that are not lost.
+    pub primary: BTreeSet<StoreId>,
+    /// The stores with voters that are not lost. Only these can lead, so no state waits for the others to confirm it.
+    pub voting: BTreeSet<StoreId>,
+}
+
+impl Sites {
+    pub(super) fn is_listed(&self, store: StoreId) -> bool {
+        self.available.is_empty() || self.available.contains(&store)
+    }
+}
+
+impl Serving {
+    /// A new leader gives each store the whole of `timeout_ms`, but takes none for working before it reports.
+    #[must_use]
+    pub fn census(&self, timeout_ms: u64) -> SiteCensus {
+        let Some(sites) = &self.sites else { return SiteCensus::default() };
+        let running = self.stores.iter().filter(|(_, store)| {
+            store.status.health != StoreHealth::Removed && store.awaited_ms < timeout_ms
+        });
+        let (dr, primary): (BTreeSet<StoreId>, _) =
+            running.map(|(id, _)| id).partition(|id| sites.dr.contains(id));
+        let can_repair = dr.iter().any(|id| self.stores[id].status.health.sends_heartbeats());
+
+        let mut census = SiteCensus { primary, ..SiteCensus::default() };
+        self.visit(None, |region| self.count(&region, sites, timeout_ms, can_repair, &mut census));
+        let holes = self.reader.batches().map(|batch| batch.holes().count() as u64).sum::<u64>();
+        SiteCensus { unproven: census.unproven + holes, silent: census.silent + holes, ..census }
+    }
+
+    fn count(
+        &self,
+        region: &Replicas<'_>,
+        sites: &Sites,
+        timeout_ms: u64,
+        can_repair: bool,
+        census: &mut SiteCensus,
+    ) {
+        let needs = self.needs(region);
+        let has_quorum = |peers| needs.are_met(Purpose::Quorum, peers);
+        let spans = |peers| needs.are_met(Purpose::TwoSites, peers);
+        let in_dr = region.that(|it| sites.dr.contains(&it.peer.store));
+        let voters = region.that(|it| it.peer.role != PeerRole::Learner);
+        let held = voters & region.that(Replica::is_held);
+        let kept = region.that(|it| self.out_of_reach_ms(it) < timeout_ms);
+        let working = kept - region.that(Replica::has_failed);
+        let running = region.that(|it| it.store.is_some_and(|store| store.awaited_ms < timeout_ms));
+        let heard = running & region.that(|it| it.health().sends_heartbeats());
+        let given_up =
+            region.that(|it| it.health().is_dead() || it.store.is_some_and(|it| it.status.is_offline));
+
+        census.blocked += u64::from(has_quorum(kept) && !spans(kept));
+        census.held += u64::from(!held.is_empty() && has_quorum(kept - held) && !spans(kept - held));
+        census.unproven += u64::from(!spans((working & heard) - held));
+        census.silent += u64::from(!spans(heard));
+        census.needing_dr += u64::from(!has_quorum(kept - in_dr) || can_repair && !spans(voters - given_up));
+        census.in_one_site += u64::from(!needs.straddle(in_dr));
+        census.fragile +=
+            u64::from(needs.iter().any(|it| it.purpose == Purpose::TwoSites && it.spare(working) == 0));
+        census.voting.extend((voters & running).pick(&region.all).map(|it| it.peer.store));
+
+        if has_quorum(working) && !spans(working) {
+            census.waiting += 1;
+            let unmet = needs.iter().filter(|it| it.purpose == Purpose::TwoSites && it.spare(working) < 0);
+            for need in unmet {
+                let missing = || (need.among - working).pick(&region.all);
+                census.awaited.extend(missing().map(|it| it.peer.store));
+                let waited_ms = missing().map(|it| self.out_of_reach_ms(it)).min().unwrap_or(0);
+                census.waited_ms = census.waited_ms.max(waited_ms);
+            }
+        }
+    }
+
+    /// A single report proves nothing, because a new Region leader can call a healthy peer down.
+    fn out_of_reach_ms(&self, replica: &Replica<'_>) -> u64 {
+        let silent_ms = replica.store.map_or(self.now.ms_since(self.began), |store| store.awaited_ms);
+        let reported_ms = self.missed.get(&replica.peer.id).copied().max(replica.partitioned_ms);
+        silent_ms.max(reported_ms.unwrap_or(0))
+    }
+}

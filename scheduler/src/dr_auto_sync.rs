@@ -11,8 +11,8 @@
 //! ```
 //!
 //! `async_wait` exists to *freeze* DR: it lists only the other stores as available, so that DR keeps the data
-//! of one moment instead of some later writes. That also stops DR's votes and repairs. If those are needed, or
-//! if writes must not pause because of a hold, `async` lists no stores and can follow `sync` directly.
+//! of one moment instead of some later writes. That also stops DR's votes and repairs. If those are needed,
+//! or if writes must not pause because of a hold, `async` lists no stores and can follow `sync` directly.
 
 use std::collections::BTreeSet;
 
@@ -87,8 +87,9 @@ impl DrOrder {
             census.held == 0 && census.needing_dr == 0 && (census.silent > 0 || !view.may_recover);
         let is_known =
             self.available == census.primary && (&census.primary & &census.voting).is_subset(&view.confirmed);
-        // TiKV reports a Region as caught up while it lacks a few entries, even if their store has died since. And
-        // a store that still follows `async` could become a leader. Confirmations show that neither is the case.
+        // TiKV reports a Region as caught up while it lacks a few entries, even if their store has died
+        // since. And a store that still follows `async` could become a leader. Confirmations show that
+        // neither is the case.
         let is_recovered =
             view.is_recovered && census.in_one_site == 0 && census.voting.is_subset(&view.confirmed);
 

@@ -87,7 +87,8 @@ pub(crate) struct Store {
     pub is_logged_as_slow: bool,
     /// Set while a user has reserved the store for a stop. It then gets nothing, and does not count as down.
     pub held_until: Option<Time>,
-    /// The stores that its last heartbeat reports as out of reach, and since when all heartbeats have done so.
+    /// The stores that its last heartbeat reports as out of reach, and since when all heartbeats have done
+    /// so.
     pub broken_links: Vec<(StoreId, Time)>,
 }
 

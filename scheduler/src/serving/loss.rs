@@ -7,8 +7,8 @@ use super::{Absence, NAMED_MAX, Purpose, Serving};
 use crate::model::{RegionId, StoreId};
 
 /// The Regions with a replica on some stores, and their state without these. A replica counts as healthy when
-/// it votes, is within its leader's reach, and does not need a snapshot to catch up. If the stores are already
-/// silent, this is the state if they never come back.
+/// it votes, is within its leader's reach, and does not need a snapshot to catch up. If the stores are
+/// already silent, this is the state if they never come back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreLoss {
     /// Regions with a replica on the stores.
@@ -38,7 +38,8 @@ impl Serving {
         let (mut loss, mut others) = (StoreLoss::default(), Vec::new());
         self.visit(Some(stores), |region| {
             let (needs, gone) = (self.needs(&region), region.that(|it| stores.contains(&it.peer.store)));
-            let left = region.that(|it| !it.has_failed() && !it.is_unlisted) - gone;
+            let unreached = region.that(|it| it.absence() == Some(Absence::Unreached));
+            let left = region.that(|it| !it.has_failed() && !it.is_unlisted) - unreached - gone;
             let healthy = (left & region.that(|it| is_copy(it.peer) && !it.is_pending)).len();
             let stopping = region.that(|it| matches!(it.absence(), Some(Absence::Held | Absence::Evicted)));
             let has_quorum = needs.are_met(Purpose::Quorum, left);

@@ -42,7 +42,8 @@ pub struct SiteCensus {
     pub fragile: u64,
     /// The stores outside of DR that are not lost.
     pub primary: BTreeSet<StoreId>,
-    /// The stores with voters that are not lost. Only these can lead, so no state waits for the others to confirm it.
+    /// The stores with voters that are not lost. Only these can lead, so no state waits for the others to
+    /// confirm it.
     pub voting: BTreeSet<StoreId>,
 }
 

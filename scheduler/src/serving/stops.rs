@@ -87,7 +87,8 @@ impl Serving {
 
             for need in unmet.iter().filter(|_| batch_max > 0) {
                 let spare = need.spare(working);
-                // A Region without a majority also needs the stores that it has lost, or it will not come back.
+                // A Region without a majority also needs the stores that it has lost, or it will not come
+                // back.
                 let counted = need.among & if spare < 0 { chosen } else { chosen & working };
                 limits.insert((counted.pick(&region.all).map(|it| it.peer.store).collect(), spare as isize));
             }

@@ -193,8 +193,10 @@ impl Scene {
     }
 
     async fn hold(&self, stores: &[u64]) {
-        // PD cannot know of a failure of the last seconds.
-        sleep((self.changed.get() + WAIT_STORE_TIMEOUT).saturating_sub(sim_os::now())).await;
+        // PD cannot connect to these stores, so it knows of a dead one only once that counts as disconnected.
+        if self.has_lost_store.get() {
+            sleep((self.changed.get() + Duration::from_secs(21)).saturating_sub(sim_os::now())).await;
+        }
         let selector = stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
         let body = json!({"stores": selector, "for_s": 60, "by": "ann"}).to_string();
         let is_held = self.ask("POST /pd/api/v2/holds", &body).await.is_some();

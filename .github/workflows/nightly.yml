@@ -19,6 +19,10 @@ jobs:
             run: make sim SEEDS=2000 ARGS="--first $((GITHUB_RUN_NUMBER * 2000))"
           - name: seeds of stores
             run: make sim SEEDS=500 STORES=1 ARGS="--first $((GITHUB_RUN_NUMBER * 500))"
+          - name: seeds of holds
+            run: make sim SEEDS=500 ARGS="--holds --first $((GITHUB_RUN_NUMBER * 500))"
+          - name: seeds of two data centres
+            run: make sim SEEDS=1000 ARGS="--sites --first $((GITHUB_RUN_NUMBER * 1000))"
           - name: fuzzing
             run: |
               rustup toolchain install nightly

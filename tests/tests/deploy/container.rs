@@ -93,7 +93,7 @@ async fn pd_recover_gives_a_new_group_the_id_of_a_lost_one() -> Result<()> {
     recover("-alloc-id 7 -cluster-id 18446744073709551617", 1, "-cluster-id must be")?;
     recover("-clusterid 7", 1, "unknown flag -clusterid")?;
     recover("-cluster-id", 1, "needs a value")?;
-    recover("--from-old-member", 1, "snapshot restore")?;
+    recover("--from-old-member", 1, "--force-new-cluster")?;
     recover(&format!("-cluster-id 7 -alloc-id {}", u64::MAX), 1, "too few IDs")?;
 
     let line = format!("-cluster-id {ID} --alloc-id=100000000");

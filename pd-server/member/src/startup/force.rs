@@ -64,7 +64,7 @@ pub(crate) async fn follow_flag(
     }
     let is_new = is_asked && !marker.exists() && !record.forcing;
     if is_new && has_snapshot() {
-        return Err(StartError::Force(format!("first move {RESTORED_FILE} out of the data directory")));
+        return Err(reject(data_dir, &format!("first move {RESTORED_FILE} out of the data directory")));
     }
     if is_new || record.forcing && !has_snapshot() {
         waiting.set(PREPARING, std::iter::empty());
@@ -90,7 +90,7 @@ async fn save_state(config: &Config, data_dir: &Arc<DataDir>) -> Result<(), Star
     let status = applied(raft, log.committed).await?;
 
     let voters = [status.conf_state.voters, status.conf_state.voters_outgoing].concat();
-    let cluster_id = cluster_in(&view)?;
+    let cluster_id = cluster_in(&view).map_err(|reason| reject(data_dir, reason))?;
     if !data_dir.record().forcing {
         if voters == [status.id] {
             warn!("--force-new-cluster has no effect, because this member is the only voter");
@@ -99,13 +99,7 @@ async fn save_state(config: &Config, data_dir: &Arc<DataDir>) -> Result<(), Star
         for look in 0..LOOKS {
             sleep(Duration::from_secs(look.min(1).into())).await;
             if let Some(reason) = objection(config, data_dir, &view, cluster_id, &voters).await {
-                // Otherwise the flag would succeed when this member happens to boot first after a power cut.
-                data_dir.note_force_flag(true)?;
-                let marker = data_dir.path().join(FORCED);
-                return Err(StartError::Force(format!(
-                    "{reason}. The flag is now ignored until you delete {}",
-                    marker.display()
-                )));
+                return Err(reject(data_dir, &reason));
             }
         }
         data_dir.begin_to_force()?;
@@ -126,21 +120,30 @@ async fn save_state(config: &Config, data_dir: &Arc<DataDir>) -> Result<(), Star
     Ok(saved.await.map_err(io::Error::other)??)
 }
 
+/// Uses the flag up. Otherwise it would succeed when this member happens to boot first after a power cut.
+fn reject(data_dir: &DataDir, reason: &str) -> StartError {
+    if let Err(error) = data_dir.note_force_flag(true) {
+        return error.into();
+    }
+    let marker = data_dir.path().join(FORCED);
+    StartError::Force(format!("{reason}. The flag is now ignored until you delete {}", marker.display()))
+}
+
 async fn applied(raft: &Handle, index: u64) -> Result<GroupStatus, raft_core::Error> {
     let mut status = raft.status(PD_GROUP).ok_or(raft_core::Error::Stopped)?;
     let reached = status.wait_for(|status| status.applied >= index).await;
     Ok(reached.map_err(|_| raft_core::Error::Stopped)?.clone())
 }
 
-fn cluster_in(view: &StateView) -> Result<u64, StartError> {
+fn cluster_in(view: &StateView) -> Result<u64, &'static str> {
     if view.phase() != Phase::Serving {
         let reason =
             "a switch from or to tikv/pd is under way; start without the flag, and follow `pd-ctl status`";
-        return Err(StartError::Force(reason.to_owned()));
+        return Err(reason);
     }
     let is_bootstrapped = |id: &u64| matches!(view.get(&Keys::new(*id).cluster()), Ok(Some(_)));
     let reason = "this member knows no store, so it has no cluster to continue";
-    view.cluster_id().filter(is_bootstrapped).ok_or_else(|| StartError::Force(reason.to_owned()))
+    view.cluster_id().filter(is_bootstrapped).ok_or(reason)
 }
 
 /// Objects if the cluster has a leader, or would get one without this flag.

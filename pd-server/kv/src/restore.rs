@@ -356,7 +356,10 @@ mod tests {
             put(&keys.config(), &halted.into()),
             // No keyspace existed at the snapshot.
             put(&keys.keyspace_alloc_id(), &keys::encode_be(200_000)),
+            put(&keys.recovery(), &found.adapted[&keys.recovery()]),
         ];
+        let recovery: Recovery = serde_json::from_slice(&found.adapted[&keys.recovery()]).unwrap();
+        assert!(!recovery.trusts_barriers, "the snapshot is old");
         assert_eq!(parts.next_part().unwrap(), Some(adapted));
         assert_eq!(parts.next_part().unwrap(), None);
         RestoredSnapshot::remove_from(directory.path());

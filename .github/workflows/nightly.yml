@@ -23,6 +23,8 @@ jobs:
             run: make sim SEEDS=500 ARGS="--holds --first $((GITHUB_RUN_NUMBER * 500))"
           - name: seeds of two data centres
             run: make sim SEEDS=1000 ARGS="--sites --first $((GITHUB_RUN_NUMBER * 1000))"
+          - name: seeds of recoveries
+            run: make sim SEEDS=500 ARGS="--recovery --first $((GITHUB_RUN_NUMBER * 500))"
           - name: fuzzing
             run: |
               rustup toolchain install nightly

@@ -267,7 +267,7 @@ async fn set_priority(world: &World, member: &Node, priority: i32) {
     world.repeat(set).await;
 }
 
-async fn cut(some: &[Host], others: &[Host], length: Duration) {
+pub async fn cut(some: &[Host], others: &[Host], length: Duration) {
     let set = |blocks| {
         for (one, other) in some.iter().flat_map(|one| others.iter().map(move |other| (*one, *other))) {
             if one != other {

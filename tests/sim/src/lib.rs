@@ -48,6 +48,9 @@ struct Arguments {
     /// Add a model of TiKV in two data centres; run only the clients that check DR Auto-Sync
     #[arg(long, conflicts_with_all = ["stores", "holds", "drill"])]
     sites: bool,
+    /// Add stores, lose all members but one, and continue with --force-new-cluster
+    #[arg(long, conflicts_with_all = ["stores", "holds", "sites", "drill"])]
+    recovery: bool,
     /// Run only this drill, and only the clients that measure its pause
     #[arg(long)]
     drill: Option<drills::Drill>,
@@ -76,6 +79,7 @@ impl Arguments {
             self.stores.then_some("--stores"),
             self.holds.then_some("--holds"),
             self.sites.then_some("--sites"),
+            self.recovery.then_some("--recovery"),
         ];
         switches.into_iter().flatten().map(str::to_owned).chain(drill).collect()
     }

@@ -51,6 +51,10 @@ pub struct State {
     pub starts: u32,
     /// The operator has asked to remove it, so its process may end for good.
     pub is_leaving: bool,
+    /// It starts with `--force-new-cluster`.
+    pub is_forced: bool,
+    /// Another member has continued without it, so its process must end for good.
+    pub is_superseded: bool,
     /// It is never started again.
     pub is_gone: bool,
     /// The next start follows the end of the process immediately.
@@ -239,6 +243,7 @@ impl Node {
                 .chain(advertised.iter().map(String::as_str)),
         )?;
         let mut config = Config::load(&flags)?;
+        config.force_new_cluster = self.state.lock().is_forced;
         if plan.has_mixed_timeouts {
             config.election_interval = one_of([0, 0, 600, 1_000, 2_000]).map(Duration::from_millis);
         }

@@ -36,6 +36,8 @@ pub struct Plan {
     pub has_holds: bool,
     /// The stores are those of `site_stores`.
     pub has_sites: bool,
+    /// The steps of `recovery` take the place of faults.
+    pub has_recovery: bool,
     pub store_failures: Vec<StoreFailure>,
     /// Members advertise the names of their hosts.
     pub has_names: bool,
@@ -111,6 +113,16 @@ impl Plan {
         }
     }
 
+    pub fn with_recovery() -> Self {
+        Self {
+            members: if percent(75) { 3 } else { 5 },
+            faults: Vec::new(),
+            commands: vec![Command::SplitRegion, Command::MoveReplica, Command::MoveRegionLeader],
+            has_recovery: true,
+            ..Self::with_faults(true)
+        }
+    }
+
     fn with_faults(has_stores: bool) -> Self {
         let share = rand::random_range(15..80);
         let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(|_| percent(share)).collect();
@@ -135,6 +147,7 @@ impl Plan {
             is_bare: false,
             has_holds: false,
             has_sites: false,
+            has_recovery: false,
             store_failures: Vec::new(),
             has_names: false,
             has_mixed_timeouts: percent(25),

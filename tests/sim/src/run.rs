@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use crate::invariants::{self, no_crash, pauses, service};
+use crate::invariants::{self, no_crash, pauses, recovery, service};
 use crate::plan::{self, Plan};
 use crate::report::{self, violation};
 use crate::world::{Phase, World};
@@ -16,7 +16,7 @@ const COMPLETED_WITHIN: Duration = Duration::from_secs(180);
 
 pub fn play(seed: u64, arguments: &Arguments) -> ! {
     let (has_stores, has_holds, drill) = (arguments.stores, arguments.holds, arguments.drill);
-    let has_sites = arguments.sites;
+    let (has_sites, has_recovery) = (arguments.sites, arguments.recovery);
     let log = tracing_subscriber::fmt().with_env_filter(&arguments.log).with_writer(|| report::Log);
     log.without_time().with_ansi(false).with_target(false).init();
     no_crash::watch_for_panics();
@@ -27,6 +27,8 @@ pub fn play(seed: u64, arguments: &Arguments) -> ! {
             Plan::with_holds()
         } else if has_sites {
             Plan::with_sites()
+        } else if has_recovery {
+            Plan::with_recovery()
         } else {
             Plan::draw(has_stores, drill)
         };
@@ -40,7 +42,9 @@ async fn run(plan: Plan) {
     let world = World::start(plan);
     let checks = invariants::start(world);
     let (faults, operator) = (spawn_local(faults::strike(world)), spawn_local(operator::work(world)));
-    if world.plan.drills.is_empty() {
+    if world.plan.has_recovery {
+        Box::pin(recovery::check(world)).await;
+    } else if world.plan.drills.is_empty() {
         sleep(world.plan.length).await;
     } else {
         Box::pin(pauses::check(world)).await;

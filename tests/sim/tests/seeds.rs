@@ -46,6 +46,11 @@ fn stores_in_two_data_centres_keep_writing() {
     holds("--seeds 2 --jobs 1 --sites", &["claims of DR Auto-Sync"]);
 }
 
+#[test]
+fn stores_keep_their_data_when_a_survivor_continues() {
+    holds("--seeds 1 --jobs 1 --recovery", &["recoveries", "store writes"]);
+}
+
 macro_rules! drills {
     ($($name:ident: $drill:literal,)*) => {$(
         #[test]

@@ -11,6 +11,7 @@ mod members_agree;
 pub mod no_crash;
 mod one_leader;
 pub mod pauses;
+pub mod recovery;
 mod regions;
 pub mod replicas;
 mod rules;
@@ -38,6 +39,13 @@ pub fn start(world: &'static World) -> Vec<(&'static str, JoinHandle<()>)> {
     }
     if world.plan.has_sites {
         return vec![("two_sites", spawn_local(two_sites::check(world).boxed_local()))];
+    }
+    if world.plan.has_recovery {
+        return vec![
+            ("timestamps", spawn_local(timestamps::check(world).boxed_local())),
+            ("ids", spawn_local(ids::check(world).boxed_local())),
+            ("store_keys", spawn_local(store_keys::check(world).boxed_local())),
+        ];
     }
     let has_stores = world.plan.stores > 0;
     let sometimes = || !world.plan.is_bare && percent(if has_stores { 40 } else { 60 });

@@ -44,6 +44,9 @@ pub fn is_final(node: &Node, end: &End) -> bool {
         End::Exited if has_lacked_space && node.is_terminated() => false,
         End::Returned(Ok(())) if node.state.lock().is_leaving => true,
         End::Returned(Err(error)) if node.state.lock().is_leaving && error.contains("removed") => true,
+        End::Returned(Err(error)) if node.state.lock().is_superseded && error.contains("was recovered") => {
+            true
+        }
         End::Returned(_) | End::Exited | End::Aborted => violation!("{} ended by itself: {end:?}", node.name),
     }
 }

@@ -16,6 +16,7 @@ mod playground;
 mod power_cuts;
 mod recover;
 mod region_routes;
+mod runbooks;
 mod shadow;
 mod snapshot;
 mod survivor;

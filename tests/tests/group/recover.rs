@@ -233,6 +233,7 @@ async fn regions_go_on_after_most_of_their_replicas_are_lost() -> Result<()> {
     eventually("the stores count as silent and are given up", TIMEOUT, async || {
         let accepted = ctl(&["unsafe", "remove-failed-stores", &ids])?;
         ensure!(accepted.status.success(), "{}", printed(&accepted));
+        ensure!(String::from_utf8_lossy(&accepted.stderr).contains("quorum"), "{}", printed(&accepted));
         Ok(())
     })
     .await?;

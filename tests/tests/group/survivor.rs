@@ -8,11 +8,11 @@ use proto::pdpb::{
 use testkit::cluster::binaries::{printed, run_pd_ctl};
 use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
 
-const FORCE: &str = "--force-new-cluster";
+pub const FORCE: &str = "--force-new-cluster";
 const MINUTE: u64 = 60_000 << 18;
 
 /// Repeats a command until it prints this text.
-async fn until(member: &Member, command: &str, text: &str) -> Result<()> {
+pub async fn until(member: &Member, command: &str, text: &str) -> Result<()> {
     let line = format!("-u {} {command}", member.client_url());
     eventually(command, TIMEOUT, async || {
         let output = printed(&run_pd_ctl(&Vec::from_iter(line.split(' ')))?);

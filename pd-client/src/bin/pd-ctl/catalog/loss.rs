@@ -22,9 +22,16 @@ pub fn command() -> Command {
     )
 }
 
+async fn read(session: &Session, args: &Args) -> Result<(String, StoreLoss), Failure> {
+    why::read(session, format!("/pd/api/v2/loss/store/{}", store_path(args)?)).await
+}
+
+pub async fn summary(session: &Session, args: &Args) -> Result<String, Failure> {
+    Ok(units::plain(&read(session, args).await?.1.summary))
+}
+
 async fn of_store(session: Session, args: Args) -> Result<CommandOutput, Failure> {
-    let id = store_path(&args)?;
-    let (json, loss) = why::read(&session, format!("/pd/api/v2/loss/store/{id}")).await?;
+    let (json, loss) = read(&session, &args).await?;
     Ok(CommandOutput::with_json(lines(&loss).join("\n") + "\n", json))
 }
 

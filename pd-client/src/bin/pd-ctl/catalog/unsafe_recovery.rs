@@ -1,11 +1,15 @@
 //! `unsafe`: removes permanently failed stores, and recovers Regions that have lost their majority with them.
 
+use std::io::Write;
+
 use serde_json::json;
 
-use super::number;
+use super::{loss, number};
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::ApiRequest;
+use crate::session::Session;
 
 const PATH: &str = "/pd/api/v1/admin/unsafe/remove-failed-stores";
 
@@ -14,7 +18,7 @@ pub fn command() -> Command {
         "remove-failed-stores",
         "<store_id>[,<store_id>]...",
         "remove permanently failed stores and recover their regions; recent writes may be lost",
-        Work::Ask(remove),
+        Work::Flow(|session, args| Box::pin(announce_and_remove(session, args))),
     );
     Command::group(
         "unsafe",
@@ -48,6 +52,16 @@ pub fn command() -> Command {
                 )),
         ],
     )
+}
+
+/// Names the loss on stderr, because scripts expect tikv/pd's output on stdout.
+async fn announce_and_remove(session: Session, args: Args) -> Result<CommandOutput, Failure> {
+    let request = remove(&args)?;
+    // If there is no prediction, the recovery itself gives the better reason or needs none.
+    if let Ok(loss) = loss::summary(&session, &args).await {
+        let _ = writeln!(std::io::stderr(), "{loss}");
+    }
+    request.send(&session).await
 }
 
 fn remove(args: &Args) -> Result<ApiRequest, Failure> {

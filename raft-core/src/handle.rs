@@ -352,16 +352,22 @@ impl Handle {
     }
 
     /// The other members of a group that report a stalled state machine ([`Handle::is_stalled`]). Only a
-    /// leader knows them, and it transfers no leadership to them.
+    /// leader knows them, and it never resigns in their favour.
     pub fn stalled_members(&self, group: u64) -> Vec<u64> {
         self.shared.groups.read().get(&group).map(|group| group.stalled.lock().clone()).unwrap_or_default()
     }
 
     /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with the tick
     /// of the PD group, and by 5 s with that of a store. With a lease, a slow log counts too. This member
-    /// then takes over no leadership (rule 2).
+    /// then avoids leadership (rule 2).
     pub fn is_stalled(&self) -> bool {
         self.shared.apply_progress.is_stalled()
+    }
+
+    /// How long the oldest entry has been waiting to be written or applied. Unlike [`Handle::is_stalled`], it
+    /// tells a disk that hangs from one that is slow and keeps up.
+    pub fn backlog(&self) -> Duration {
+        self.shared.apply_progress.backlog()
     }
 
     /// The lease of a group. `None` if the group does not exist here or keeps no lease.

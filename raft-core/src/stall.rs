@@ -7,7 +7,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// A member is stalled if a job waits for this many ticks, within the two limits below. That is 1 s for the
@@ -20,11 +20,35 @@ pub const STALL_LIMIT: Duration = Duration::from_secs(4);
 /// A faster write ends a row of slow ones, and so does twice this time with nothing to write or apply.
 const SLOW_WRITE: Duration = Duration::from_millis(250);
 
+/// Why a member is stalled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stall {
+    /// It can still serve, so it may take over from a leader that is as slow.
+    Log,
+    Apply,
+}
+
+impl Stall {
+    /// A member reports its stall in the `priority` field of its responses to the leader. raft-rs reads that
+    /// field only in vote requests, and versions that do not know a value ignore it.
+    pub fn priority(self) -> i64 {
+        match self {
+            Self::Apply => -1,
+            Self::Log => -2,
+        }
+    }
+
+    pub fn from_priority(priority: i64) -> Option<Self> {
+        [Self::Log, Self::Apply].into_iter().find(|stall| stall.priority() == priority)
+    }
+}
+
 /// The state of the apply thread that other threads can read.
 #[derive(Default)]
 pub(crate) struct ApplyProgress {
     finished_jobs: AtomicU64,
     stalled: AtomicBool,
+    backlog_ms: AtomicU32,
 }
 
 impl ApplyProgress {
@@ -34,6 +58,10 @@ impl ApplyProgress {
 
     pub fn is_stalled(&self) -> bool {
         self.stalled.load(Relaxed)
+    }
+
+    pub fn backlog(&self) -> Duration {
+        Duration::from_millis(self.backlog_ms.load(Relaxed).into())
     }
 }
 
@@ -53,6 +81,8 @@ pub(crate) struct StallDetector {
     slow_writes: Duration,
     current_write: Duration,
     without_write: Duration,
+    /// How long the last two writes took.
+    last_writes: [Duration; 2],
 }
 
 impl StallDetector {
@@ -67,6 +97,7 @@ impl StallDetector {
             slow_writes: Duration::ZERO,
             current_write: Duration::ZERO,
             without_write: Duration::ZERO,
+            last_writes: [Duration::ZERO; 2],
         }
     }
 
@@ -112,6 +143,12 @@ impl StallDetector {
         let took = std::mem::take(&mut self.current_write);
         self.slow_writes = if took < SLOW_WRITE { Duration::ZERO } else { self.slow_writes + took };
         self.without_write = Duration::ZERO;
+        self.last_writes = [took, self.last_writes[0]];
+    }
+
+    /// How long the next write is likely to take. A single stall does not count.
+    pub fn usual_write(&self) -> Duration {
+        self.last_writes[0].min(self.last_writes[1]).min(STALL_LIMIT / 2)
     }
 
     pub fn is_log_slow(&self) -> bool {
@@ -119,6 +156,8 @@ impl StallDetector {
     }
 
     fn publish(&self) {
+        let backlog = self.apply_delay().max(self.current_write);
+        self.progress.backlog_ms.store(crate::convert::millis(backlog), Relaxed);
         let is_stalled = self.is_stalled();
         match (self.progress.stalled.swap(is_stalled, Relaxed), is_stalled) {
             (false, true) => tracing::warn!(
@@ -136,6 +175,10 @@ impl StallDetector {
         self.delay() >= self.limit()
     }
 
+    pub fn stall(&self) -> Option<Stall> {
+        self.is_stalled().then(|| if self.apply_delay() >= self.limit() { Stall::Apply } else { Stall::Log })
+    }
+
     /// Whether this member should give up leadership. This takes at least twice the limit, because all
     /// members apply the same entries: if these are slow everywhere, the followers have reported their stall
     /// by then, and the leader stays.
@@ -144,7 +187,11 @@ impl StallDetector {
     }
 
     fn delay(&self) -> Duration {
-        self.waited.max(self.waited_before).max(self.slow_writes + self.current_write)
+        self.apply_delay().max(self.slow_writes + self.current_write)
+    }
+
+    fn apply_delay(&self) -> Duration {
+        self.waited.max(self.waited_before)
     }
 
     fn limit(&self) -> Duration {

@@ -91,12 +91,18 @@ pub struct Timing {
     /// By how much this member's promises to a leader may outlast the shortest election timeout (rule 1, item
     /// 3).
     pub promise_extension: Duration,
+    /// The usual round trip to the nearest voters that form a majority with this member.
+    pub majority_round_trip: Duration,
+    /// How long a write to this member's log usually takes, if that is longer than a tick.
+    pub log_write: Duration,
+    /// This member's elections since the last leader in which the votes did not arrive in time.
+    pub unanswered_elections: u32,
 }
 
 impl Timing {
-    /// The time to add to a wait for other members that suffices on a fast network.
+    /// The time to add to a wait for other members that suffices with a fast network and fast disks.
     pub fn slack(&self) -> Duration {
-        4 * self.round_trip
+        4 * (self.round_trip + self.log_write)
     }
 }
 

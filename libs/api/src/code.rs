@@ -374,6 +374,10 @@ codes! {
         "Timestamps keep pausing, because of elections that nobody planned or because the leader loses its lease.",
         "At 3 pauses within 10 minutes.",
         "Run `pd-ctl events`, which names the disk, network or process behind each pause, and repair that.";
+    LeaderTransferFailing, "LEADER_TRANSFER_FAILING", Attention, "PD cannot move its leadership",
+        "The leader wants to hand over, for example to a member with a higher priority, but that member does not take over. Each attempt holds back writes, so the pause between attempts doubles, up to about 5 minutes.",
+        "After the first failed attempt.",
+        "Check the network and the disk of the member that the message names, or lower its priority.";
     DnsFailing, "DNS_FAILING", Attention, "DNS is failing on {}",
         "A member's lookups of other members fail or are slow. It uses their last known addresses, so it cannot follow one that moves.",
         "After 10 s.",

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use crate::{BootTime, Delay, DelayKind, Timing};
+use crate::{BootTime, Delay, DelayKind};
 
 /// The longest timeout that a member chooses by itself, and its longest promise. A restart costs this much
 /// time.
-const LONGEST: Duration = Duration::from_secs(3);
+pub(super) const LONGEST: Duration = Duration::from_secs(3);
 /// The lease must last for a round trip, and for the retransmission of a lost packet.
 const ROUND_TRIPS: u32 = 4;
 /// For how long a freeze counts, and a timeout stays after its reason has gone.
@@ -26,7 +26,6 @@ pub(super) struct ElectionTimeout {
     measured: Duration,
     /// When `measured` was last necessary.
     needed_at: BootTime,
-    round_trip: Duration,
     /// The promise that a restart would keep, and a longer one that this round writes.
     stored: Duration,
     storing: Option<Duration>,
@@ -46,7 +45,6 @@ impl ElectionTimeout {
             configured: shortest,
             measured: stored,
             needed_at: now,
-            round_trip: Duration::ZERO,
             stored,
             storing: None,
             promised_until,
@@ -62,7 +60,7 @@ impl ElectionTimeout {
         self.configured = minimum;
     }
 
-    /// Follows the round trip to the farthest voter, and this member's delays within [`MEMORY`].
+    /// Follows the longest round trip that matters, and this member's delays within [`MEMORY`].
     pub fn adapt(&mut self, round_trip: Duration, delays: &[Delay], now: BootTime) {
         let freezes = delays.iter().filter(|delay| delay.kind == DelayKind::Process);
         let mut freezes: Vec<Duration> = freezes.map(|delay| delay.length).collect();
@@ -74,7 +72,6 @@ impl ElectionTimeout {
         if needed >= self.measured || now >= self.needed_at + MEMORY {
             (self.measured, self.needed_at) = (needed, now);
         }
-        self.round_trip = round_trip.min(LONGEST);
     }
 
     /// Whether this tick brings an election closer.
@@ -121,13 +118,9 @@ impl ElectionTimeout {
         self.stored = self.storing.take().unwrap_or(self.stored);
     }
 
-    pub fn timing(&self, now: BootTime) -> Timing {
-        let promised = if self.has_promised(now) { self.stored } else { self.shortest };
-        Timing {
-            election_timeout: self.get(),
-            round_trip: self.round_trip,
-            promise_extension: promised.saturating_sub(self.shortest),
-        }
+    /// See [`crate::Timing::promise_extension`].
+    pub fn promise_extension(&self, now: BootTime) -> Duration {
+        if self.has_promised(now) { self.stored.saturating_sub(self.shortest) } else { Duration::ZERO }
     }
 
     fn wanted_promise(&self) -> Duration {

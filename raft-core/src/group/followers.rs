@@ -10,6 +10,7 @@ use raft::{ProgressState, ProgressTracker};
 use super::listening::RecentStarts;
 use super::loss::{Acknowledgements, rejects_matched};
 use super::snapshot_delivery::SnapshotDelivery;
+use crate::stall::Stall;
 use crate::{BootTime, Progress};
 
 /// One record for each member of the group, kept since this leader's term began.
@@ -24,8 +25,7 @@ pub(super) struct Follower {
     matched: u64,
     progressed_at: BootTime,
     pub disk_full: bool,
-    /// The member has reported that its state machine is stalled.
-    pub stalled: bool,
+    pub stall: Option<Stall>,
     pub acknowledgements: Acknowledgements,
     pub snapshot: SnapshotDelivery,
 }
@@ -103,9 +103,9 @@ impl Followers {
         self.0.iter().filter(|follower| follower.disk_full).map(|follower| follower.id).collect()
     }
 
-    /// The members that have reported a stalled state machine.
+    /// The members that have reported a stall.
     pub fn stalled(&self) -> Vec<u64> {
-        self.0.iter().filter(|follower| follower.stalled).map(|follower| follower.id).collect()
+        self.0.iter().filter(|follower| follower.stall.is_some()).map(|follower| follower.id).collect()
     }
 
     /// Whether this leader has found that a member lost entries. The member's responses do not count any
@@ -165,7 +165,7 @@ impl Follower {
             matched: 0,
             progressed_at: now,
             disk_full: false,
-            stalled: false,
+            stall: None,
             acknowledgements: Acknowledgements::default(),
             snapshot: SnapshotDelivery::default(),
         }

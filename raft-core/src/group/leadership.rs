@@ -80,7 +80,7 @@ impl Group {
     /// are, but one without a lease serves nothing. A transfer would need the same slow links, so the others
     /// elect a leader.
     pub(super) fn step_down_if_out_of_reach(&mut self, env: &Env) {
-        let slack = self.timeout.timing(env.now).slack();
+        let slack = self.timing(env).slack();
         if self
             .lease
             .as_mut()
@@ -138,14 +138,16 @@ impl Group {
             _ if !self.leads() => return,
             Fitness::Fit => return,
             Fitness::DiskFull => "the disk is full: leadership is transferred to a member with free space",
-            Fitness::Stalled => "this member is stalled: leadership is transferred to another member",
+            Fitness::Stalled | Fitness::Slow => {
+                "this member is stalled: leadership is transferred to another member"
+            }
         };
         let raft = &self.raw.raft;
         let others = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != self.config.id);
         let others = others.map(|id| self.transferee(id, env));
         let Some(to) = self.transfer.choose(others, own, raft.raft_log.last_index(), env.now) else { return };
         tracing::info!(group = self.id, to, "{message}");
-        // The outcome is ignored. If the transfer fails, the next check begins another one.
+        // The outcome is ignored. If the transfer fails, a later check begins another one.
         let (done, _) = tokio::sync::oneshot::channel();
         self.transfer(to, done, env);
     }
@@ -156,7 +158,7 @@ impl Group {
             id,
             is_voter: self.membership.conf().voters.contains(&id),
             listens: self.recent_starts.listens(id, env.now),
-            fitness: follower.map_or(Fitness::Fit, |f| Fitness::of(f.stalled, f.disk_full)),
+            fitness: follower.map_or(Fitness::Fit, |f| Fitness::of(f.stall, f.disk_full)),
             matched: self.raw.raft.prs().get(id).map_or(0, |p| p.matched),
             silence: self.followers.silence(id, env.now),
             answered: follower.map(Follower::answered).unwrap_or_default(),
@@ -166,5 +168,5 @@ impl Group {
 
 /// The fitness of this member to stay leader.
 fn own_fitness(env: &Env) -> Fitness {
-    Fitness::of(env.stalls.must_resign(), env.space.is_full())
+    Fitness::of(env.stalls.stall().filter(|_| env.stalls.must_resign()), env.space.is_full())
 }

@@ -7,7 +7,7 @@
 //! | the lease of a leader | [`LeaderLease`] |
 //! | the leader's clock, which a follower echoes | [`LeaderClock`] |
 //! | the time after a restart in which a member does not vote (rule 1, item 8) | [`Listening`], [`RecentStarts`] |
-//! | the election timeout, and the promise to the leader | [`ElectionTimeout`], [`RoundTrips`] |
+//! | the election timeout, and the promise to the leader | [`ElectionTimeout`], [`RoundTrips`], [`Candidacy`] |
 //! | transfers of leadership | [`LeadershipTransfer`] |
 //! | what a leader knows about its followers | [`Followers`] |
 //! | proposals and reads that are not served yet | [`PendingProposals`], [`PendingReads`] |
@@ -26,6 +26,7 @@
 mod active_membership;
 mod applied;
 mod apply_queue;
+mod candidacy;
 mod compaction;
 mod election_timeout;
 mod elections;
@@ -69,6 +70,7 @@ use crate::{
 
 use active_membership::ActiveMembership;
 use apply_queue::ApplyQueue;
+use candidacy::Candidacy;
 use compaction::Compaction;
 use election_timeout::ElectionTimeout;
 use followers::Followers;
@@ -135,6 +137,7 @@ pub(crate) struct Group {
     leader_clock: LeaderClock,
     timeout: ElectionTimeout,
     round_trips: RoundTrips,
+    candidacy: Candidacy,
     next_ping: BootTime,
     /// When a leader that waits for its disk may send heartbeats again.
     next_spare_heartbeat: BootTime,
@@ -211,6 +214,7 @@ impl Group {
             leader_clock: LeaderClock::default(),
             timeout: ElectionTimeout::new(config.election_timeout(env.tick), env.tick, promise, env.now),
             round_trips: RoundTrips::default(),
+            candidacy: Candidacy::default(),
             next_ping: BootTime(0),
             next_spare_heartbeat: BootTime(0),
             listening: None,
@@ -310,7 +314,7 @@ impl Group {
             self.published.full_disks.send_replace(full_disks);
         }
         *self.published.stalled.lock() = if self.leads() { self.followers.stalled() } else { Vec::new() };
-        *self.published.timing.lock() = self.timeout.timing(env.now);
+        *self.published.timing.lock() = self.timing(env);
         let status = self.status(env);
         self.published.status.send_if_modified(|old| {
             if !has_same_indexes(old, &status) {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use proto::raftcore::Envelope;
 
 use super::Group;
-use super::election_timeout::MEMORY;
+use super::election_timeout::{LONGEST, MEMORY};
 use super::listening::announcement;
-use crate::BootTime;
 use crate::env::Env;
+use crate::{BootTime, Timing};
 
 const PING_EVERY: Duration = Duration::from_millis(250);
 
@@ -20,16 +20,38 @@ impl Group {
         }
     }
 
+    pub(super) fn timing(&self, env: &Env) -> Timing {
+        Timing {
+            election_timeout: self.timeout.get(),
+            round_trip: self.round_trips.to_nearest(usize::MAX).min(LONGEST),
+            majority_round_trip: self.round_trips.to_nearest(self.votes_needed()),
+            log_write: env.stalls.usual_write(),
+            promise_extension: self.timeout.promise_extension(env.now),
+            unanswered_elections: self.candidacy.unanswered,
+        }
+    }
+
+    /// How many other voters form a majority with this one.
+    fn votes_needed(&self) -> usize {
+        self.membership.conf().voters.len() / 2
+    }
+
     pub(super) fn ping_if_due(&mut self, env: &Env) {
         if env.now < self.next_ping {
             return;
         }
         self.next_ping = env.now + PING_EVERY;
         let is_voter = |id| self.membership.other_voters().any(|voter| voter == id);
-        let round_trip = self.round_trips.end_interval(is_voter, env.now);
+        self.round_trips.end_interval(is_voter, env.now);
+
+        // This member needs its leader, and a majority even if the nearest voter fails.
+        let raft = &self.raw.raft;
+        let leader = if raft.leader_id == raft::INVALID_ID { raft.vote } else { raft.leader_id };
+        let round_trip =
+            self.round_trips.to(leader).max(self.round_trips.to_nearest(self.votes_needed() + 1));
         let before = self.timeout.get();
         self.timeout.adapt(round_trip, &env.delays.within(MEMORY, env.now), env.now);
-        let timing = self.timeout.timing(env.now);
+        let timing = self.timing(env);
         if timing.election_timeout != before {
             tracing::info!(
                 timeout_ms = timing.election_timeout.as_millis(),
@@ -38,6 +60,7 @@ impl Group {
             );
         }
         self.transfer.set_slack(timing.slack());
+
         for voter in self.membership.other_voters() {
             env.transport
                 .send(Envelope { ping_ns: env.now.0, ..announcement(self.id, &self.raw.raft, voter) });

@@ -8,7 +8,6 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::Group;
 use super::outgoing_snapshot::OutgoingSnapshot;
-use super::transfer::STALLED_PRIORITY;
 use crate::apply::Job;
 use crate::env::Env;
 use crate::inbox::Control;
@@ -213,8 +212,8 @@ impl Group {
         };
         let is_response = matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
         let echo_ns = if is_response { self.leader_clock.echo(message.term, message.to) } else { 0 };
-        if is_response && env.stalls.is_stalled() {
-            message.priority = STALLED_PRIORITY;
+        if is_response && let Some(stall) = env.stalls.stall() {
+            message.priority = stall.priority();
         }
         let asks_vote = matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let (to, index) = (message.to, message.get_snapshot().get_metadata().index);

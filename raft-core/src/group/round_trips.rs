@@ -22,6 +22,7 @@ struct Samples {
     /// The shortest round trip of this interval. After an outage, many old responses arrive together.
     shortest: Option<Duration>,
     earlier: VecDeque<Duration>,
+    usual: Duration,
 }
 
 impl RoundTrips {
@@ -34,22 +35,36 @@ impl RoundTrips {
         }
     }
 
-    /// Ends the interval between two pings, and returns the round trip to the farthest voter.
-    pub fn end_interval(&mut self, is_voter: impl Fn(u64) -> bool, now: BootTime) -> Duration {
+    /// Ends the interval between two pings.
+    pub fn end_interval(&mut self, is_voter: impl Fn(u64) -> bool, now: BootTime) {
         self.0.retain(|member, samples| is_voter(*member) && now.since(samples.newest) < FORGOTTEN_AFTER);
-        self.0.values_mut().map(Samples::end_interval).max().unwrap_or_default()
+        self.0.values_mut().for_each(Samples::end_interval);
+    }
+
+    pub fn to(&self, member: u64) -> Duration {
+        self.0.get(&member).map(|samples| samples.usual).unwrap_or_default()
+    }
+
+    /// The time in which this many other voters respond, or all if fewer are known.
+    pub fn to_nearest(&self, count: usize) -> Duration {
+        let all = || self.0.values().map(|samples| samples.usual);
+        let suffices =
+            |time: &Duration| all().filter(|other| other <= time).count() >= count.min(self.0.len());
+        all().filter(suffices).min().unwrap_or_default()
     }
 }
 
 impl Samples {
-    fn end_interval(&mut self) -> Duration {
+    fn end_interval(&mut self) {
         self.earlier.extend(self.shortest.take());
         if self.earlier.len() > SAMPLES {
             self.earlier.pop_front();
         }
         let mut sorted: Vec<Duration> = self.earlier.iter().copied().collect();
         sorted.sort_unstable();
-        if sorted.len() < SAMPLES_MIN { Duration::ZERO } else { sorted[(sorted.len() - 1) / 2] }
+        if sorted.len() >= SAMPLES_MIN {
+            self.usual = sorted[(sorted.len() - 1) / 2];
+        }
     }
 }
 
@@ -66,7 +81,8 @@ mod tests {
         let interval = |(number, took): (u64, &u64)| {
             let now = at(from_ms + number * 1_000 + took);
             trips.responded(2, at(from_ms + number * 1_000), now);
-            trips.end_interval(|_| true, now).as_millis()
+            trips.end_interval(|_| true, now);
+            trips.to(2).as_millis()
         };
         (0..).zip(took_ms).map(interval).collect()
     }
@@ -86,8 +102,16 @@ mod tests {
         estimates(&mut trips, 1_000, &[1; 5]);
         for _ in 0..3 {
             (10..20).for_each(|second| trips.responded(2, at(second * 1_000), at(20_000)));
-            assert_eq!(trips.end_interval(|_| true, at(20_000)).as_millis(), 1);
+            trips.end_interval(|_| true, at(20_000));
+            assert_eq!(trips.to(2).as_millis(), 1);
         }
+    }
+
+    #[test]
+    fn a_distant_member_counts_only_if_it_is_needed() {
+        let usual = |ms| Samples { usual: Duration::from_millis(ms), ..Samples::default() };
+        let trips = RoundTrips((2..).zip([800, 1, 3, 1].map(usual)).collect());
+        assert_eq!([2, 3, 4, 9].map(|count| trips.to_nearest(count).as_millis()), [1, 3, 800, 800]);
     }
 
     #[test]
@@ -95,7 +119,8 @@ mod tests {
         for (is_voter, now_ms, expected) in [(true, 62_000, 300), (true, 63_000, 0), (false, 4_000, 0)] {
             let mut trips = RoundTrips::default();
             estimates(&mut trips, 1_000, &[300; 3]);
-            assert_eq!(trips.end_interval(|_| is_voter, at(now_ms)).as_millis(), expected);
+            trips.end_interval(|_| is_voter, at(now_ms));
+            assert_eq!(trips.to(2).as_millis(), expected);
         }
     }
 }

@@ -12,10 +12,10 @@ use super::elections::{has_granted_lease, is_campaign_cheap, is_outranked};
 use super::listening::announcement;
 use super::loss::shows_loss;
 use super::message_filter::MessageFilter;
-use super::transfer::STALLED_PRIORITY;
 use crate::env::Env;
 use crate::log::GroupLog;
 use crate::snapshots::ReceivedFile;
+use crate::stall::Stall;
 use crate::{BootTime, convert};
 
 /// The result of handling a received message.
@@ -170,7 +170,7 @@ impl Group {
             listens: self.listens(env),
             has_granted_lease: has_granted_lease(&self.raw.raft),
             is_campaign_cheap: is_campaign_cheap(&self.raw.raft),
-            is_stalled: env.stalls.is_stalled(),
+            is_stalled: env.stalls.stall() == Some(Stall::Apply),
             has_file,
             sender_lost_entries: self.leads() && self.followers.has_lost_entries(from),
         }
@@ -178,7 +178,7 @@ impl Group {
 
     /// Records what an accepted message says about its sender.
     pub(super) fn note_received(&mut self, received: &Received, env: &Env) {
-        let Received { from, kind, term, sent_at_ns, echo, promise, disk_full, stalled } = *received;
+        let Received { from, kind, term, sent_at_ns, echo, promise, disk_full, stall } = *received;
         let is_response = term == self.raw.raft.term
             && matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
         if self.leads()
@@ -187,7 +187,7 @@ impl Group {
             follower.received(disk_full, env.now);
             if is_response {
                 follower.responded(echo, env.now);
-                follower.stalled = stalled;
+                follower.stall = stall;
             }
         }
         let raft = &self.raw.raft;
@@ -231,8 +231,8 @@ pub(super) struct Received {
     /// The promise that comes with the echo. Zero if the sender states none.
     promise: Duration,
     disk_full: bool,
-    /// The state machine of the sender is stalled, if the message is a response.
-    stalled: bool,
+    /// Only responses report it.
+    stall: Option<Stall>,
 }
 
 impl Received {
@@ -247,7 +247,7 @@ impl Received {
             echo: BootTime(envelope.echo_ns),
             promise: Duration::from_millis(envelope.promise_ms.into()),
             disk_full: envelope.disk_full,
-            stalled: priority == STALLED_PRIORITY,
+            stall: Stall::from_priority(priority),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use proto::raftcore::Envelope;
 use raft::eraftpb::Entry;
-use raft::{SnapshotStatus, StateRole};
+use raft::{INVALID_ID, SnapshotStatus, StateRole};
 
 use super::Group;
 use super::elections::{is_campaign_cheap, is_last_resort, tick_heartbeats_only, tick_without_campaign};
@@ -41,15 +41,17 @@ impl Group {
         {
             self.announce_start(env);
         }
-        due |= self.tick_raft(env);
+        due |= self.tick_election(env);
         match self.raw.raft.state {
             StateRole::Leader => {
                 if self.transfer.must_step_down(self.ticks) {
                     self.step_down();
                     due = true;
                 }
-                // An entry without data proves that this leader can still write.
+                // An entry without data proves that this leader can still write. During a transfer, it would
+                // keep a distant transferee from ever having the last entry.
                 if self.lease.as_ref().is_some_and(|lease| lease.is_probe_due(env.now))
+                    && !self.transfer.holds_proposals()
                     && append(vec![Entry::default()], &mut self.raw.raft)
                 {
                     self.appended(env);
@@ -74,6 +76,24 @@ impl Group {
             StateRole::Candidate | StateRole::PreCandidate => {}
         }
         due
+    }
+
+    /// Ticks raft-rs, unless this member waits for slow voters. Returns whether anything has changed.
+    fn tick_election(&mut self, env: &Env) -> bool {
+        let raft = &self.raw.raft;
+        if raft.leader_id != INVALID_ID {
+            self.candidacy.unanswered = 0;
+        }
+        let is_unanswered = self.lease.is_some()
+            && raft.state == StateRole::Candidate
+            && raft.prs().votes().values().all(|is_granted| *is_granted);
+        if is_unanswered && self.candidacy.waits(raft.term, env.now) {
+            return false;
+        }
+
+        let has_changed = self.tick_raft(env);
+        self.candidacy.unanswered += u32::from(is_unanswered && self.raw.raft.state != StateRole::Candidate);
+        has_changed
     }
 
     /// Ticks raft-rs, but holds back a campaign that this member must not begin. Returns whether anything has

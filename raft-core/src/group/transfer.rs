@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use crate::inbox::Done;
+use crate::stall::Stall;
 use crate::{BootTime, Busy, ProposeError};
 
 /// The transferee must have sent something within this time.
@@ -22,28 +23,28 @@ const MAX_WAIT: Duration = Duration::from_millis(500);
 /// Number of entries that a transferee may lack when an unfit leader resigns. Proposals are refused until it
 /// has them.
 const MAX_LAG: u64 = 100;
-
-/// A stalled member puts this into the `priority` field of its responses to the leader. raft-rs reads that
-/// field only in vote requests, so the report does not affect elections, and versions that do not know it
-/// ignore it.
-pub(super) const STALLED_PRIORITY: i64 = -1;
+/// The pause after failed transfers grows to 15 election timeouts.
+const DOUBLINGS_MAX: u32 = 4;
 
 /// How well a member can lead, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fitness {
     /// Its state machine hangs or is far behind, so it cannot serve.
     Stalled,
+    /// Its log is slow.
+    Slow,
     /// It can serve until its reserve of disk space is used up.
     DiskFull,
     Fit,
 }
 
 impl Fitness {
-    pub fn of(stalled: bool, disk_full: bool) -> Self {
-        match (stalled, disk_full) {
-            (true, _) => Self::Stalled,
-            (false, true) => Self::DiskFull,
-            (false, false) => Self::Fit,
+    pub fn of(stall: Option<Stall>, disk_full: bool) -> Self {
+        match stall {
+            Some(Stall::Apply) => Self::Stalled,
+            Some(Stall::Log) => Self::Slow,
+            None if disk_full => Self::DiskFull,
+            None => Self::Fit,
         }
     }
 }
@@ -60,6 +61,9 @@ pub(super) struct LeadershipTransfer {
     pending: Option<Pending>,
     /// No transfer begins before this time.
     rests_until: BootTime,
+    /// Transfers that have failed in this term, and the time before which an unfit leader begins no other.
+    failures: u32,
+    backs_off_until: BootTime,
     /// The tick at which MsgTimeoutNow was sent in this term.
     timeout_now_at: Option<u64>,
 }
@@ -112,6 +116,8 @@ impl LeadershipTransfer {
             max_silence_at_start: ticks(2 * heartbeat_tick) + MAX_SILENCE,
             pending: None,
             rests_until: BootTime(0),
+            failures: 0,
+            backs_off_until: BootTime(0),
             timeout_now_at: None,
         }
     }
@@ -140,7 +146,8 @@ impl LeadershipTransfer {
         }
         // The member would give leadership back at once.
         if to.fitness < own {
-            return Err(ProposeError::Refused(format!("the disk of {} is full", to.id)));
+            let fault = if to.fitness == Fitness::Slow { "stalled" } else { "full" };
+            return Err(ProposeError::Refused(format!("the disk of {} is {fault}", to.id)));
         }
         if to.silence > self.max_silence_at_start { Err(is_silent(to)) } else { Ok(()) }
     }
@@ -154,6 +161,9 @@ impl LeadershipTransfer {
         last_index: u64,
         now: BootTime,
     ) -> Option<u64> {
+        if now < self.backs_off_until {
+            return None;
+        }
         let able = others.filter(|to| to.can_relieve(own, last_index) && self.check(to, own, now).is_ok());
         able.max_by_key(|to| (to.fitness, to.matched, to.id)).map(|to| to.id)
     }
@@ -240,6 +250,11 @@ impl LeadershipTransfer {
             // raft-rs restarted the time of its quorum check when MsgTimeoutNow was requested.
             self.rests_until = now + self.election_timeout;
         }
+        if result.is_err() {
+            let timeouts = (1 << self.failures.min(DOUBLINGS_MAX)) - 1;
+            self.backs_off_until = now + self.election_timeout.saturating_mul(timeouts);
+            self.failures = self.failures.saturating_add(1);
+        }
         // The caller may have given up.
         let _ = pending.done.send(result);
     }
@@ -265,7 +280,7 @@ impl LeadershipTransfer {
 
     /// The role or the term changed.
     pub fn term_changed(&mut self) {
-        self.timeout_now_at = None;
+        (self.timeout_now_at, self.failures) = (None, 0);
     }
 
     /// Whether this leader refuses proposals for now.
@@ -278,7 +293,7 @@ impl Transferee {
     /// Whether a leader whose fitness is `own` gains by a transfer to this member. If the member has not
     /// responded in this term, the leader does not know its fitness.
     fn can_relieve(&self, own: Fitness, last_index: u64) -> bool {
-        self.matched > 0 && self.matched + MAX_LAG >= last_index && self.fitness > own
+        self.matched > 0 && self.matched + MAX_LAG >= last_index && self.fitness > own.max(Fitness::Slow)
     }
 }
 
@@ -435,7 +450,7 @@ mod tests {
     #[test]
     fn a_leader_leaves_a_full_disk_only_to_a_member_with_room_and_nearly_all_entries() {
         let can_relieve = |matched, disk_full| {
-            Transferee { matched, fitness: Fitness::of(false, disk_full), ..voter(0) }
+            Transferee { matched, fitness: Fitness::of(None, disk_full), ..voter(0) }
                 .can_relieve(Fitness::DiskFull, 150)
         };
         assert_eq!(

@@ -61,7 +61,7 @@ impl Group {
         is_quorum(self.membership.conf(), |id| {
             let runs =
                 self.followers.silence(id, at) < FOLLOWER_SILENCE_MAX && !self.followers.has_lost_entries(id);
-            id != self.config.id && runs && self.followers.get(id).is_some_and(|it| !it.stalled)
+            id != self.config.id && runs && self.followers.get(id).is_some_and(|it| it.stall.is_none())
         })
     }
 

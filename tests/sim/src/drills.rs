@@ -13,6 +13,7 @@ use crate::chance::{millis, one_of};
 use crate::faults::{MEMBER_STATE, set_hung, set_round_trip, starve};
 use crate::invariants::linearizable::client_of;
 use crate::invariants::pauses::Meter;
+use crate::invariants::slow_members;
 use crate::node::{Kind, Node};
 use crate::report::check;
 use crate::world::World;
@@ -47,6 +48,16 @@ pub enum Drill {
     NoClients,
     /// The member with the highest priority loses its link for 1 s in every 6 s.
     FlappingFavourite,
+    /// Each disk and each link has its own speed, and some members have a priority.
+    SlowMembers,
+    /// The member with the highest priority is far from the others.
+    DistantFavourite,
+    /// Only the leader's links become slow, so gradually that the timeouts follow.
+    SickLink,
+    /// The leader is killed, and all other members but one need seconds for a sync.
+    SlowVoters,
+    /// All disks are slow, and the leader is asked to resign.
+    SlowTransfer,
 }
 
 /// What a drill may cost.
@@ -233,6 +244,48 @@ impl Drill {
                 cut(&members, &clients, 30 * second).await;
                 bounds(40_000, 40_000, 0..=0, "")
             }
+            Self::SlowMembers => {
+                slow_members::check(world, meter).await;
+                bounds(6_000, 10_000, 0..=2, "")
+            }
+            Self::DistantFavourite => {
+                let voters = leader.status().map(|it| it.conf_state.voters).unwrap_or_default();
+                let votes = |node: &&Node| node.status().is_some_and(|it| voters.contains(&it.id));
+                let others = world.nodes(Kind::Member).into_iter().filter(|node| node.host != host);
+                let favourite = one_of(others.filter(votes)).unwrap_or(leader);
+                set_distance(favourite.host, &members, millis(250, 600));
+                sleep(ADAPTED_AFTER).await;
+                set_priority(world, favourite, 5).await;
+                sleep(15 * second).await;
+                set_round_trip(&members, Duration::ZERO);
+                set_priority(world, favourite, 0).await;
+                bounds(4_000, 6_000, 1..=1, "higher priority")
+            }
+            Self::SickLink => {
+                for step in 1..=20 {
+                    set_distance(host, &members, step * second / 20);
+                    sleep(second).await;
+                }
+                sleep(10 * second).await;
+                set_round_trip(&members, Duration::ZERO);
+                bounds(FAILOVER_MS, 10_000, 1..=1, &format!("the network of {name} was slow"))
+            }
+            Self::SlowVoters => {
+                host.crash(Crash::Kill);
+                let _down = leader.keep_down(None);
+                set_sync(&followers[1..], millis(700, 2_000));
+                sleep(30 * second).await;
+                set_sync(&followers, Duration::ZERO);
+                bounds(25_000, 28_000, 1..=3, "")
+            }
+            Self::SlowTransfer => {
+                set_sync(&members, millis(260, 500));
+                sleep(10 * second).await;
+                let resigned = leader.exchange("POST /pd/api/v1/leader/resign", "").await;
+                check!(matches!(resigned, Some((200, _))), "{name} does not resign: {resigned:?}");
+                set_sync(&members, Duration::ZERO);
+                bounds(4_000, 8_000, 1..=1, "")
+            }
             Self::FlappingFavourite => {
                 let others = || world.nodes(Kind::Member).into_iter().filter(|node| node.host != host);
                 set_priority(world, leader, 5).await;
@@ -257,7 +310,15 @@ impl Drill {
     }
 }
 
-async fn set_priority(world: &World, member: &Node, priority: i32) {
+fn set_distance(host: Host, others: &[Host], round_trip: Duration) {
+    others.iter().for_each(|other| set_round_trip(&[host, *other], round_trip));
+}
+
+fn set_sync(hosts: &[Host], sync: Duration) {
+    hosts.iter().for_each(|host| host.change_disk(|disk| disk.shortest_sync = sync));
+}
+
+pub async fn set_priority(world: &World, member: &Node, priority: i32) {
     let (route, body) = (
         format!("POST /pd/api/v1/members/name/{}", member.name),
         format!(r#"{{"leader-priority": {priority}}}"#),

@@ -80,6 +80,11 @@ drills! {
     drill_leadership_moves_to_where_the_clients_are: "cut-from-clients",
     drill_leadership_stays_when_all_clients_are_gone: "no-clients",
     drill_leadership_does_not_return_to_a_flapping_favourite: "flapping-favourite",
+    drill_slow_members_write_and_are_ready: "slow-members",
+    drill_a_distant_favourite_takes_over: "distant-favourite",
+    drill_leadership_leaves_a_sick_link: "sick-link",
+    drill_slow_voters_elect_a_leader: "slow-voters",
+    drill_a_leader_can_resign_although_all_disks_are_slow: "slow-transfer",
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use api::{Check, Code};
 use input::number_text::{count, duration};
-use pd_member::availability::seconds;
+use pd_member::availability::{millis, seconds};
 
 use super::constructors::{of_members, single};
 use super::parts::MemberPart;
@@ -37,6 +37,18 @@ pub(super) fn cut_off(member: &MemberPart) -> Option<Check> {
         cut_off.follower
     );
     of_members(Code::LeaderCutOff, summary, [name], format!("check the network between {example} and {name}"))
+}
+
+pub(super) fn failed_transfers(member: &MemberPart) -> Option<Check> {
+    let failed = member.failed_transfers.as_ref()?;
+    let summary = format!(
+        "{} has failed {} to transfer leadership, and waits {} between attempts: {}",
+        member.name,
+        count(failed.count.into(), "time"),
+        duration(millis(failed.pause)),
+        failed.reason
+    );
+    Some(single(Code::LeaderTransferFailing, summary, "pd-ctl member"))
 }
 
 pub(super) fn dns(member: &MemberPart) -> Option<Check> {

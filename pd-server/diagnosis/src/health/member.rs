@@ -110,6 +110,8 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         stalled,
         wrong_url: pd.members.wrong_url(own.id),
         cut_off: serves.then(|| pd.membership.cut_off()).flatten(),
+        failed_transfers: pd.membership.failed_transfers(),
+        unanswered_elections: pd.raft.timing(PD_GROUP).unanswered_elections,
         dns_outage_ms: pd.members.dns_outage().and_then(|outage| outage.as_millis().try_into().ok()),
         pauses: monitor.pauses.lock().clone(),
         clock_ahead_ms: u64::try_from(ahead_ms).unwrap_or(0),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use api::{HandedBack, ShadowState};
 use pd_cluster::{DrStatus, UnreachedStore};
-use pd_member::availability::CutOff;
+use pd_member::availability::{CutOff, FailedTransfers};
 use pd_member::migration::Progress;
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
@@ -113,6 +113,8 @@ pub struct MemberPart {
     pub wrong_url: Option<WrongUrl>,
     /// Set if this member leads and most clients reach only a follower.
     pub cut_off: Option<CutOff>,
+    pub failed_transfers: Option<FailedTransfers>,
+    pub unanswered_elections: u32,
     pub dns_outage_ms: Option<u64>,
     pub pauses: Pauses,
     pub shadow: Option<ShadowState>,

@@ -78,6 +78,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(others(member));
         found.extend(timestamps(member));
         found.extend(availability::paused(member));
+        found.extend(availability::failed_transfers(member));
         found.extend(settings(member));
         found.extend(garbage::checks(member.gc_need.as_ref(), member.standing_safe_point, member.as_of_ms));
     } else if found.is_empty() {
@@ -191,8 +192,15 @@ fn lead(member: &MemberPart) -> Vec<Check> {
     let majority = majority(member).map_or(String::new(), |reported| format!("; {reported}"));
     let (code, summary) = if member.leader.is_none() {
         let name = &member.name;
+        let votes = match member.unanswered_elections {
+            0 => String::new(),
+            some => format!(
+                "; no votes came in time in {}, so it now waits longer for slow disks",
+                count(some.into(), "election")
+            ),
+        };
         let summary = format!(
-            "{name} has seen no leader{reported}, so timestamps and scheduling have stopped{majority}"
+            "{name} has seen no leader{reported}, so timestamps and scheduling have stopped{votes}{majority}"
         );
         (Code::NoLeader, summary)
     } else if member.leading && !member.serves {
@@ -396,9 +404,8 @@ fn lagging(member: &MemberPart) -> Option<Check> {
 /// Members that respond, but wait for their log or their state machine.
 fn stalled(member: &MemberPart) -> Option<Check> {
     let names = &member.stalled;
-    let how = |name| {
-        format!("{name} is more than 1 s behind in writing or applying its log, so its disk may be hanging")
-    };
+    let how =
+        |name| format!("{name} has been waiting for its disk for more than 1 s, so that is slow or hanging");
     let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
     of_members(Code::MemberLagging, summary, names, "pd-ctl member")
 }

@@ -14,6 +14,8 @@ use super::FollowerReads;
 
 /// How long a client that requires a leader keeps its stream without one. An election takes less.
 const NO_LEADER_MAX: Duration = Duration::from_secs(3);
+/// A slow disk that keeps up falls below this with each write.
+const BACKLOG_MAX: Duration = Duration::from_secs(1);
 /// Interval of the checks. They run on a timer, because a thread that hangs reports nothing.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -38,7 +40,7 @@ impl LeaderContact {
                             && (is_unused || has_advanced || reads.is_up_to_date().await)
                     }
                 };
-                let now = has_leader && !leadership.is_stalled();
+                let now = has_leader && leadership.backlog() < BACKLOG_MAX;
                 in_contact.send_if_modified(|before| std::mem::replace(before, now) != now);
                 sleep(CHECK_INTERVAL).await;
             }

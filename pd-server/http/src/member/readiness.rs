@@ -200,7 +200,7 @@ async fn unfit(members: &Members, leadership: &Leadership, needs_leader: bool) -
     if let Some(membership_end) = members.ended_membership() {
         return Some(Unfit::Member(membership_end.text));
     }
-    if leadership.is_stalled() {
+    if leadership.backlog() >= raft_core::STALL_LIMIT {
         return Some(Unfit::Member("this member is stalled; check its disk".to_owned()));
     }
     (needs_leader && leadership.wait_for_leader().await.is_none()).then_some(Unfit::NoLeader)

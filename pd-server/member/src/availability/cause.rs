@@ -73,6 +73,7 @@ impl Cause {
             TransferMotive::WrongUrl => {
                 Self::failure(format!("{former} could not be reached at its advertised URL"))
             }
+            TransferMotive::SlowLink => Self::failure(format!("the network of {former} was slow")),
             TransferMotive::CutOff => Self {
                 // Its peers cannot see when that ends.
                 probation: Some(probation::LONGEST),

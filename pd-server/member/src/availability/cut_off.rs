@@ -13,7 +13,7 @@ use proto::memberpb::availability_client::AvailabilityClient;
 use proto::memberpb::{SeekersRequest, TransferMotive};
 use raft_core::BootTime;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::Caller;
 use super::callers::SILENCE_S;
@@ -27,8 +27,6 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 /// After a member has given up leadership for this reason, it does not leave any clients again for this long,
 /// in case the evidence misleads.
 const REST: Duration = Duration::from_secs(300);
-/// The pause after a transfer that has failed.
-const RETRY: Duration = Duration::from_secs(5);
 
 /// Hosts that look for the leader at a follower and do not reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,15 +95,11 @@ impl Membership {
                 status.progress.iter().any(|p| p.id == id.0 && policy::is_fit_to_lead(p, &status, &unfit))
             };
             let better = self.better_leaders().into_iter().find(|(id, _)| !rests && is_fit(*id));
-            let Some((to, hosts)) = better else { continue };
-            warn!(hosts = hosts.len(), example = %hosts[0], "clients reach a follower but not this leader, so it transfers leadership");
+            let Some((to, _)) = better else { continue };
             // This task is dropped during a transfer that succeeds.
             seekers.lock().rests_until = Some(Instant::now() + REST);
-            self.leadership.set_motive(TransferMotive::CutOff);
-            if let Err(error) = self.transfer(Some(to)).await {
-                warn!(%error, "leadership was not transferred; trying again later");
+            if !self.transfer_for(TransferMotive::CutOff, Some(to)).await {
                 seekers.lock().rests_until = None;
-                sleep(RETRY).await;
             }
         }
     }

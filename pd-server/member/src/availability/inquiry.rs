@@ -87,7 +87,7 @@ impl Membership {
         join_all(members.filter_map(|id| self.members.get(id)).map(ask)).await
     }
 
-    async fn ask_member(&self, member: &Member, window: Duration) -> Finding {
+    pub(super) async fn ask_member(&self, member: &Member, window: Duration) -> Finding {
         if member.id == self.members.own().id {
             return Finding::Report(self.own_delays(window));
         }
@@ -119,7 +119,9 @@ impl Membership {
         let is_deposed =
             |(former, _): &(MemberId, _)| *former == self.members.own().id && !self.leadership.is_leading();
         let deposed = self.leadership.predecessor().filter(is_deposed);
+        let round_trip = self.leadership.timing().majority_round_trip;
         DelaysResponse {
+            majority_round_trip_ms: (!round_trip.is_zero()).then(|| millis(round_trip)),
             deposed_ms: deposed.map_or(0, |(_, at)| millis(BootTime::now().since(at))),
             disk_ms: longest(DelayKind::Disk).unwrap_or(0),
             frozen_ms: longest(DelayKind::Process).unwrap_or(0),

@@ -8,7 +8,6 @@ use pd_kv::term::Term;
 use pd_kv::wall_clock::now_ms;
 use proto::memberpb::TransferMotive;
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
 
 use super::probation::Probations;
 use crate::membership::policy;
@@ -28,13 +27,10 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// a busy machine.
 const CONTACT_GAP_MS_MAX: u64 = 500;
 
-/// Pause after a failed leadership transfer.
-const PRIORITY_PAUSE: Duration = Duration::from_secs(5);
-
 impl Membership {
     /// A duty of the leader. Runs until it is dropped.
     pub(crate) async fn follow_priorities(&self, term: Term) {
-        let mut yields_from = Instant::now() + PRIORITY_AFTER;
+        let yields_from = Instant::now() + PRIORITY_AFTER;
         let cause = self.cause_of_election(term).await;
         let key = Keys::new(self.kv().cluster_id().unwrap_or(0)).health(RECORD);
         let read = key.clone();
@@ -58,13 +54,7 @@ impl Membership {
                 stored = record;
             }
             if let Some(to) = wanted.filter(|_| Instant::now() >= yields_from) {
-                let name = members.get(&to).map_or("", |known| known.member.name.as_str());
-                info!(to = name, "transferring leadership to a member with a higher priority");
-                self.leadership.set_motive(TransferMotive::Priority);
-                if let Err(error) = self.leadership.transfer(Some(to)).await {
-                    warn!(to = name, %error, "leadership was not transferred; trying again later");
-                }
-                yields_from = Instant::now() + PRIORITY_PAUSE;
+                self.transfer_for(TransferMotive::Priority, Some(to)).await;
             }
             sleep(LOOK_INTERVAL).await;
         }

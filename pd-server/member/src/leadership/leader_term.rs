@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
 use pd_kv::restore::{RestoredSnapshot, first_revision};
-use pd_kv::state::{BOUND_ROOM_NS, Compare, KeyRange, KvError, Op, Revision, Txn, Writer};
+use pd_kv::state::{BOUND_AHEAD_NS, BOUND_ROOM_NS, Compare, KeyRange, KvError, Op, Revision, Txn, Writer};
 use pd_kv::term::Term;
 use pd_records::keyspaces::{DEFAULT_KEYSPACE, DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceState, NO_KEYSPACE_ID};
 use pd_records::resource_control::{DEFAULT_GROUP, default_group};
@@ -270,15 +270,22 @@ impl LeaderTerm {
     async fn keep_bound(&self, keys: &Keys, first: TimestampWindow) {
         let (mut pause, counters) = (BOUND_PAUSE, self.tso.counters());
         let mut last = (Instant::now(), self.clock.unguarded_ms());
-        let mut raised = last.0;
+        let (mut raised, mut bound_ms) = (last.0, first.bound_ms);
         loop {
             let now = (Instant::now(), self.clock.unguarded_ms());
             if (now.0 - last.0).as_millis().cast_signed() - i128::from(now.1 - last.1) > SETBACK_MS_MIN {
                 counters.clock_setbacks.fetch_add(1, Relaxed);
             }
             last = now;
-            // Wait for whichever comes first.
-            let _ = timeout(pause, self.tso.bound_wanted()).await;
+
+            let is_wanted = timeout(pause, self.tso.bound_wanted()).await.is_ok() || pause == RETRY_PAUSE;
+            // While timestamps are ahead of the clock, needless raises would move the next leader's start.
+            let used_ms = counters.physical_ms.load(Relaxed).cast_signed().max(first.start_ms);
+            let room_ms = bound_ms.saturating_sub(used_ms.max(self.clock.now_ms()));
+            if !is_wanted && room_ms > (BOUND_AHEAD_NS / 1_000_000).cast_signed() {
+                continue;
+            }
+
             // Each raise grants this much time, so more of them would let a flood of requests run ahead of
             // the clock.
             sleep(Duration::from_nanos(BOUND_ROOM_NS).saturating_sub(raised.elapsed())).await;
@@ -287,7 +294,7 @@ impl LeaderTerm {
                 Ok(bound) => {
                     raised = asked;
                     counters.bounds_saved.fetch_add(1, Relaxed);
-                    let bound_ms = TimestampWindow::new(self.term.0, bound).bound_ms;
+                    bound_ms = TimestampWindow::new(self.term.0, bound).bound_ms;
                     self.tso.set_state(self.term.0, TsoState::Serving(TimestampWindow { bound_ms, ..first }));
                     BOUND_PAUSE
                 }

@@ -351,9 +351,9 @@ impl Leadership {
         Ok(transferee)
     }
 
-    /// Whether this member's state machine hangs or is far behind, so that it delivers no changes (rule 2).
-    pub fn is_stalled(&self) -> bool {
-        self.raft.is_stalled()
+    /// How long the oldest change has been waiting for this member's disk (rule 2).
+    pub fn backlog(&self) -> Duration {
+        self.raft.backlog()
     }
 
     /// The other members that should not lead, because their disk is full or stalled.

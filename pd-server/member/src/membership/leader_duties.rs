@@ -8,7 +8,7 @@ use pd_kv::term::Term;
 use proto::eraftpb::ConfChangeType;
 use proto::memberpb::TransferMotive;
 use tokio::time::sleep;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use super::change_error::MemberChangeError;
 use super::changes::{Membership, is_joint};
@@ -26,6 +26,7 @@ impl Membership {
                 explained,
                 clients,
                 self.follow_priorities(term),
+                self.leave_slow_link(),
                 self.check_urls(),
                 self.search_second_group(),
                 self.look_after(term)
@@ -46,14 +47,12 @@ impl Membership {
     /// Transfers leadership if clients cannot reach this member but can reach another one that is able to
     /// lead.
     async fn leave_wrong_url(&self) {
-        let Some(url) = self.members.wrong_url(self.members.own().id) else { return };
-        let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());
-        if policy::able_to_lead(&status, &unfit).next().is_none() {
+        if self.members.wrong_url(self.members.own().id).is_none() {
             return;
         }
-        self.leadership.set_motive(TransferMotive::WrongUrl);
-        if let Err(error) = self.leadership.transfer(None).await {
-            warn!(%error, "this member {url}, and no other member has taken leadership yet");
+        let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());
+        if policy::able_to_lead(&status, &unfit).next().is_some() {
+            self.transfer_for(TransferMotive::WrongUrl, None).await;
         }
     }
 

@@ -16,6 +16,7 @@ mod regions;
 pub mod replicas;
 mod rules;
 pub mod service;
+pub mod slow_members;
 pub mod stops;
 pub mod store_keys;
 mod timestamps;

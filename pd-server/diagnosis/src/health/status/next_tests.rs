@@ -154,6 +154,8 @@ fn statuses() -> [Health; 13] {
         MemberPart { switch: switching(Trouble::TwoEtcds("http://10.0.0.2:2379".into())), ..leader() };
     let cut_off = CutOff { follower: "pd-2".into(), hosts: vec![[10, 0, 0, 4].into()] };
     let mut unlucky = MemberPart { cut_off: Some(cut_off), dns_outage_ms: Some(20_000), ..leader() };
+    let (reason, pause) = ("pd-3 has entries up to 115 of 116".into(), std::time::Duration::from_secs(10));
+    unlucky.failed_transfers = Some(pd_member::availability::FailedTransfers { count: 2, reason, pause });
     (0..3).for_each(|_| unlucky.pauses.add(unlucky.as_of_ms, 400, "the process of pd-2 had exited"));
     let empty = MemberPart { bootstrapped: Some(false), address, ..leader() };
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };

@@ -273,7 +273,7 @@ fn a_member_that_responds_and_does_not_follow_needs_attention() {
 
 #[test]
 fn a_member_that_does_not_apply_its_log_needs_attention() {
-    let summary = "pd-2 is more than 1 s behind in writing or applying its log, so its disk may be hanging";
+    let summary = "pd-2 has been waiting for its disk for more than 1 s, so that is slow or hanging";
     let member =
         MemberPart { others: vec![other("pd-2"), other("pd-3")], stalled: vec!["pd-2".into()], ..leader() };
     let health = health_status(Some(&whole()), &member);

@@ -60,13 +60,11 @@ async fn clients_share_the_tokens_of_their_group() {
     add(&mut client, group("free", -1)).await.unwrap();
 
     assert_eq!(acquire(&mut client, "batch", 1, 600.0).await, (600.0, 0), "saved tokens come at once");
-    // 400 are left, and a few more have come since. They are divided.
-    let (second, _) = acquire(&mut client, "batch", 2, 600.0).await;
-    assert!((200.0..400.0).contains(&second), "{second}");
-    let (first, _) = acquire(&mut client, "batch", 1, 600.0).await;
-    assert!((200.0..400.0).contains(&first), "{first}");
-    let (none, trickle_ms) = acquire(&mut client, "batch", 2, 600.0).await;
-    assert!(none < 200.0 && trickle_ms > 0, "{none} over {trickle_ms} ms");
+    // The 400 that are left are spread over two periods, and divided.
+    for number in [2, 1] {
+        let (tokens, trickle_ms) = acquire(&mut client, "batch", number, 600.0).await;
+        assert!((90.0..130.0).contains(&tokens) && trickle_ms == 10_000, "{tokens} over {trickle_ms} ms");
+    }
     assert_eq!(acquire(&mut client, "free", 1, 1e9).await, (1e9, 0), "no limit");
 
     add(&mut client, group("moderated", -2)).await.unwrap();
@@ -75,7 +73,7 @@ async fn clients_share_the_tokens_of_their_group() {
     assert!(limited < 1e6, "{limited}");
 
     let (_, metrics) = server.http("GET", "/metrics").await;
-    let spent = "resource_manager_resource_unit_read_request_unit_sum{name=\"batch\",resource_group=\"batch\",type=\"tp\",keyspace_id=\"\"} 28";
+    let spent = "resource_manager_resource_unit_read_request_unit_sum{name=\"batch\",resource_group=\"batch\",type=\"tp\",keyspace_id=\"\"} 21";
     assert!(metrics.contains(spent), "{metrics}");
 
     // Groups survive a restart. Tokens do not: a new leader starts with full buckets.
@@ -129,7 +127,7 @@ async fn a_keyspace_limits_all_its_groups_together() {
     assert_eq!(server.http("GET", route).await, shown(100));
     assert_eq!(server.http("GET", &format!("{route}/DEFAULT")).await, shown(5));
     let mut client = Client::connect(server.url()).await.unwrap();
-    // The client gets the saved tokens of one second, and those of the next ten.
+    // The client gets the tokens of the next ten seconds, and some of the saved ones.
     let (tokens, trickle_ms) = acquire(&mut client, "free", 1, 1e9).await;
     assert!((100.0..1_101.0).contains(&tokens) && trickle_ms > 0, "{tokens} over {trickle_ms} ms");
     // A group with a higher priority does not inherit the debts of that one.

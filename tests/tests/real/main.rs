@@ -14,6 +14,7 @@ mod on_call;
 mod prometheus;
 mod recovery;
 mod regions;
+mod resource_groups;
 mod round_trip;
 mod scaling;
 mod security;

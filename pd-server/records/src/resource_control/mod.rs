@@ -27,7 +27,8 @@ use prost::Message;
 use proto::resource_manager::{Consumption, ResourceGroup};
 use raft_core::BootTime;
 use serde_json::{Map, Number, Value};
-use service_limit::{LimitedClient, ServiceLimits};
+use service_limit::ServiceLimits;
+use token_bucket::TokenRequest;
 pub use token_bucket::{Grant, TokenBucket, TokenLimits};
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tracing::{info, warn};
@@ -256,13 +257,10 @@ impl ResourceGroups {
         let group = groups.get_mut(id)?;
         let bucket = group.bucket.as_mut()?;
         group.is_used = true;
-        let now = BootTime::now();
-        let grant = bucket.request(client, needed, period, now);
-        let limited =
-            LimitedClient { keyspace_id: id.keyspace_id, priority: group.settings.priority, id: client };
-        let reduced = self.service_limits.lock().reduce(limited, grant, period, now);
-        bucket.take_back(client, grant.tokens - reduced.tokens);
-        Some(reduced)
+        let request =
+            TokenRequest { client, group: &id.name, priority: group.settings.priority, needed, period };
+        let mut limits = self.service_limits.lock();
+        Some(token_bucket::grant(bucket, limits.bucket(id.keyspace_id), request, BootTime::now()))
     }
 
     /// The total rate of all groups of a keyspace, in tokens per second. 0 means no limit.

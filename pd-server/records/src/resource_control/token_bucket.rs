@@ -1,8 +1,9 @@
-//! The tokens of a resource group. A client spends one token for each request unit.
+//! Shares a rate of tokens by demand. A client spends one token for each request unit.
 //!
-//! The bucket refills at a constant rate, and its clients share the refill. A client that has asked for less
-//! than the others gets more of it. A client that needs more tokens than it has gets a loan, at a limited
-//! speed. It spends the granted tokens over a trickle time. The formulas are those of tikv/pd.
+//! Each client gets what it needs up to an equal share, and the rest goes to those that want more. Higher
+//! priorities come first. Saved tokens are granted immediately, and all others *trickle*: the client releases
+//! them to itself at the speed of its share. It adds the rest of its previous trickle to each grant, and
+//! keeps its speed until the next one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,12 +14,28 @@ use raft_core::BootTime;
 const DEFAULT_RATE: u64 = 10_000;
 /// Most tokens of a new bucket.
 const FIRST_TOKENS_MAX: f64 = 100_000.0;
-/// A client that asks nothing for this long gives its share back.
-const SILENCE_MAX: Duration = Duration::from_secs(600);
 /// Most clients with a share. After that, the one that was silent for longest loses its share.
 const CLIENTS_MAX: usize = 4_096;
-/// Longest period for which a client may ask. Clients ask every few seconds.
-const PERIOD_MAX: Duration = Duration::from_secs(600);
+/// The periods for which a client may ask, in seconds. TiDB asks for 5.
+const PERIOD_S_MIN: f64 = 1.0;
+const PERIOD_S_MAX: f64 = 600.0;
+/// Larger requests would overflow the sums.
+const NEEDED_MAX: f64 = 1e30;
+/// A busy client asks once per period, so after this many its share goes to the others.
+const BUSY_PERIODS: f64 = 1.5;
+/// An idle client asks every four periods, so after this many it is gone.
+const IDLE_PERIODS: f64 = 5.0;
+/// The clients spend savings and repay debts over this many periods.
+const SETTLING_PERIODS: f64 = 2.0;
+/// A client that asks within this part of its period has run dry. It knows only what it was able to spend,
+/// so its share may grow by [`GROWTH`].
+const EARLY: f64 = 0.85;
+const GROWTH: f64 = 2.0;
+/// Every client gets this part of an equal share, because one that can spend nothing asks for nothing.
+const LEAST_PART: f64 = 0.01;
+/// An idle client has the speed of an equal share, because TiDB computes the whole wait of a request from
+/// that. In return, it may save only this part of the usual amount.
+const IDLE_SAVINGS: f64 = 0.1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenLimits {
@@ -32,20 +49,33 @@ pub struct TokenLimits {
 #[derive(Clone, Debug)]
 pub struct TokenBucket {
     limits: TokenLimits,
-    /// Tokens that belong to no client. The next refill distributes them.
-    spare: f64,
-    clients: BTreeMap<u64, ClientShare>,
+    /// Negative after the clients have together been faster than the rate.
+    saved: f64,
+    clients: BTreeMap<(u64, String), ClientShare>,
     refilled_at: BootTime,
 }
 
-/// The part of a bucket that belongs to a client.
 #[derive(Clone, Copy, Debug, Default)]
 struct ClientShare {
-    /// Negative while the client has a loan.
-    tokens: f64,
-    /// Tokens that the client has asked for since the shares were last equal.
-    asked: f64,
-    last_request: BootTime,
+    priority: u32,
+    /// Tokens per second that it wants.
+    demand: f64,
+    /// Granted tokens that have not trickled yet, and how many do so per second.
+    trickling: f64,
+    speed: f64,
+    /// Its period in seconds, and how many of them have passed since its last request.
+    period_s: f64,
+    silent_periods: f64,
+}
+
+/// A client asks for the tokens that one group needs in its next period.
+#[derive(Clone, Copy, Debug)]
+pub struct TokenRequest<'a> {
+    pub client: u64,
+    pub group: &'a str,
+    pub priority: u32,
+    pub needed: f64,
+    pub period: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,280 +83,168 @@ pub struct Grant {
     pub tokens: f64,
     /// Time over which the client spends the tokens. 0 means immediately.
     pub trickle: Duration,
-    /// Most tokens that the client may save.
+    /// Most tokens that the client may save. 0 is no limit to saving, and a negative number none to spending.
     pub burst: i64,
+}
+
+/// What all buckets so far allow one client.
+struct Offer {
+    speed: f64,
+    least_speed: f64,
+    saved: f64,
+    burst: f64,
+    trickling: f64,
+}
+
+/// Grants tokens within the limits of a group and, if it has one, of its keyspace.
+pub fn grant(
+    group: &mut TokenBucket,
+    keyspace: Option<&mut TokenBucket>,
+    request: TokenRequest<'_>,
+    now: BootTime,
+) -> Grant {
+    let needed = if request.needed.is_finite() { request.needed.clamp(0.0, NEEDED_MAX) } else { 0.0 };
+    let period_s = request.period.as_secs_f64().clamp(PERIOD_S_MIN, PERIOD_S_MAX);
+    let unlimited = Grant { tokens: needed, trickle: Duration::ZERO, burst: group.limits.burst };
+    let mut buckets = Vec::from_iter([group].into_iter().chain(keyspace).filter(|it| it.limits.burst >= 0));
+    if buckets.is_empty() {
+        return unlimited;
+    }
+
+    let (key, any) = ((request.client, request.group.to_owned()), f64::INFINITY);
+    let asked =
+        ClientShare { priority: request.priority, demand: needed / period_s, period_s, ..Default::default() };
+    let mut offer = Offer { speed: any, least_speed: any, saved: any, burst: any, trickling: 0.0 };
+    for bucket in &mut buckets {
+        bucket.refill(now);
+        let share = bucket.admit(&key, asked, offer.speed);
+        bucket.narrow(&mut offer, share);
+    }
+
+    let grant = offer.grant(needed, period_s);
+    buckets.into_iter().for_each(|bucket| bucket.charge(&key, grant));
+    grant
+}
+
+impl Offer {
+    fn grant(&self, needed: f64, period_s: f64) -> Grant {
+        let least = self.least_speed * period_s;
+        let burst =
+            |tokens: f64| if self.burst.is_finite() { (self.burst + tokens).ceil() as i64 } else { 0 };
+        if needed > least && needed + self.trickling <= self.saved {
+            return Grant { tokens: needed, trickle: Duration::ZERO, burst: burst(needed + self.trickling) };
+        }
+
+        let tokens = needed.min(self.speed * period_s - self.trickling).max(least);
+        let trickle_s = ((tokens + self.trickling) / self.speed).min(IDLE_PERIODS * period_s);
+        let trickle = Duration::from_millis(((trickle_s * 1e3).round() as u64).max(1));
+        Grant { tokens, trickle, burst: burst(0.0) }
+    }
 }
 
 impl TokenBucket {
     pub fn new(limits: TokenLimits, now: BootTime) -> Self {
-        let spare = (limits.burst.max(0) as f64).min(FIRST_TOKENS_MAX);
-        Self { limits: limits.with_rate(), spare, clients: BTreeMap::new(), refilled_at: now }
+        let saved = (limits.burst.max(0) as f64).min(FIRST_TOKENS_MAX);
+        Self { limits, saved, clients: BTreeMap::new(), refilled_at: now }
     }
 
-    /// All tokens, less all loans.
+    /// The saved tokens, less those that are still to trickle.
     pub fn tokens(&self) -> f64 {
-        self.spare + self.clients.values().map(|share| share.tokens).sum::<f64>()
+        self.saved - self.clients.values().map(|share| share.trickling).sum::<f64>()
     }
 
-    /// Changes the limits. If the clients owe tokens, their debts were made under the old limits and are
-    /// forgiven.
+    /// Changes the limits, and forgives the debts that were made under the old ones.
     pub(crate) fn set_limits(&mut self, limits: TokenLimits, now: BootTime) {
-        self.adjust_limits(limits, now);
-        if self.tokens() <= 0.0 {
-            self.spare = 0.0;
-            for share in self.clients.values_mut() {
-                (share.tokens, share.asked) = (0.0, 0.0);
-            }
-        }
-    }
-
-    /// Changes the limits and keeps the debts, for limits that change all the time.
-    pub(crate) fn adjust_limits(&mut self, limits: TokenLimits, now: BootTime) {
         self.refill(now);
-        self.limits = limits.with_rate();
-    }
-
-    /// Grants a client up to `needed` tokens for the next `period`. A client that needs none gives its share
-    /// back.
-    pub fn request(&mut self, client: u64, needed: f64, period: Duration, now: BootTime) -> Grant {
-        let needed = if needed.is_finite() { needed.max(0.0) } else { 0.0 };
-        let burst = self.limits.burst;
-        if burst < 0 {
-            return Grant { tokens: needed, trickle: Duration::ZERO, burst };
-        }
-        self.refill(now);
-        self.admit(client, needed, now);
-        let part_of = self.parts();
-        let Some(share) = self.clients.get_mut(&client) else {
-            return Grant { tokens: 0.0, trickle: Duration::ZERO, burst };
-        };
-        let part = part_of(share);
-        share.asked += needed;
-        share.last_request = now;
-        let (rate, burst) = (self.limits.rate as f64 * part, burst as f64 * part);
-        let (tokens, trickle) = share.take(needed, rate, burst, period.min(PERIOD_MAX));
-        Grant { tokens, trickle, burst: burst as i64 }
-    }
-
-    /// Takes tokens back that a client was granted, but may not spend.
-    pub(crate) fn take_back(&mut self, client: u64, tokens: f64) {
-        if let Some(share) = self.clients.get_mut(&client) {
-            share.tokens += tokens;
+        if std::mem::replace(&mut self.limits, limits) != limits {
+            self.saved = self.saved.max(0.0);
+            self.clients.values_mut().for_each(|share| share.trickling = 0.0);
         }
     }
 
-    /// Distributes the tokens of the time since the last refill.
+    fn rate(&self) -> f64 {
+        (if self.limits.rate == 0 { DEFAULT_RATE } else { self.limits.rate }) as f64
+    }
+
     fn refill(&mut self, now: BootTime) {
-        let elapsed = Duration::from_nanos(now.0.saturating_sub(self.refilled_at.0));
+        let seconds = Duration::from_nanos(now.0.saturating_sub(self.refilled_at.0)).as_secs_f64();
         self.refilled_at = now.max(self.refilled_at);
-        let burst = self.limits.burst.max(0) as f64;
-        let fresh = self.limits.rate as f64 * elapsed.as_secs_f64() + self.spare;
-        if self.clients.is_empty() {
-            self.spare = fresh.min(burst);
-            return;
-        }
-        let part_of = self.parts();
-        self.spare = 0.0;
-        for share in self.clients.values_mut() {
-            let part = part_of(share);
-            let tokens = share.tokens + fresh * part;
-            share.tokens = tokens.min(burst * part);
-            self.spare += tokens - share.tokens;
-        }
-        self.spare =
-            self.spare.min(burst - self.clients.values().map(|share| share.tokens).sum::<f64>()).max(0.0);
-    }
-
-    /// Returns a function for the part of refill, rate and burst that a client gets. All parts together are
-    /// 1.
-    fn parts(&self) -> impl Fn(&ClientShare) -> f64 + use<> {
-        let clients = self.clients.len();
-        let even = 1.0 / clients.max(1) as f64;
-        let all: f64 = self.clients.values().map(|share| share.asked).sum();
-        move |share| if all > 0.0 && clients > 1 { (1.0 - share.asked / all + even) * even } else { even }
-    }
-
-    /// Adds a client that needs tokens, and removes those that need none. All clients then start with equal
-    /// shares.
-    fn admit(&mut self, client: u64, needed: f64, now: BootTime) {
-        let before = self.clients.len();
-        let is_known = self.clients.contains_key(&client);
-        let all = self.tokens();
-        self.clients.retain(|id, share| {
-            if *id == client { needed > 0.0 } else { share.last_request + SILENCE_MAX >= now }
+        self.saved += self.rate() * seconds;
+        self.clients.retain(|_, share| {
+            let trickled = share.trickling.min(share.speed * seconds);
+            share.trickling -= trickled;
+            self.saved -= trickled;
+            share.silent_periods += seconds / share.period_s;
+            share.silent_periods <= IDLE_PERIODS
         });
-        if !is_known && needed > 0.0 {
-            if self.clients.len() >= CLIENTS_MAX {
-                let oldest = self.clients.iter().min_by_key(|(_, share)| share.last_request);
-                let oldest = oldest.map(|(id, _)| *id);
-                oldest.and_then(|id| self.clients.remove(&id));
-            }
-            self.clients.insert(client, ClientShare::default());
-        } else if self.clients.len() == before {
-            return;
+        self.saved = self.saved.min(self.limits.burst.max(0) as f64);
+    }
+
+    /// Records a client's demand, as far as another limit lets it have `speed_max`.
+    fn admit(&mut self, key: &(u64, String), asked: ClientShare, speed_max: f64) -> ClientShare {
+        if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(key) {
+            let oldest = self.clients.iter().max_by(|a, b| a.1.silent_periods.total_cmp(&b.1.silent_periods));
+            let oldest = oldest.map(|(key, _)| key.clone());
+            oldest.and_then(|key| self.clients.remove(&key));
         }
-        let even = all / self.clients.len().max(1) as f64;
-        self.spare = if self.clients.is_empty() { all } else { 0.0 };
-        for share in self.clients.values_mut() {
-            (share.tokens, share.asked) = (even, 0.0);
+
+        let share = self.clients.entry(key.clone()).or_default();
+        let is_dry = share.silent_periods < EARLY && asked.demand >= share.speed;
+        let demand = if is_dry { asked.demand.max(GROWTH * share.speed) } else { asked.demand };
+        *share = ClientShare { demand: demand.min(speed_max), trickling: share.trickling, ..asked };
+        *share
+    }
+
+    fn narrow(&self, offer: &mut Offer, own: ClientShare) {
+        let (clients, burst) = (self.clients.len() as f64, self.limits.burst as f64);
+        let rate = (self.rate() + self.saved / (SETTLING_PERIODS * own.period_s)).max(self.rate() / 4.0);
+        let busy = || self.clients.values().filter(|it| it.silent_periods <= BUSY_PERIODS);
+        let above: f64 = busy().filter(|it| it.priority > own.priority).map(|it| it.demand).sum();
+        let equals = busy().filter(|it| it.priority == own.priority).map(|it| it.demand);
+        let least_speed = LEAST_PART * self.rate() / clients;
+        let mut speed = own.demand.min(largest_share(rate - above, equals.collect())).max(least_speed);
+
+        // Without a burst limit, clients would hoard a speed that they do not need.
+        if burst > 0.0 {
+            // What nobody wants lets a rising load through.
+            speed += (rate.min(self.rate()) - busy().map(|it| it.demand).sum::<f64>()).max(0.0) / clients;
+            // A client asks only for what it lacks, so larger savings would hide what it spends.
+            let mut saves = burst.min(self.rate()) * (speed / rate).max(1.0 / clients);
+            let equal = (rate.min(self.rate()) - above) / clients;
+            if own.demand <= least_speed && speed < equal {
+                (speed, saves) = (equal, IDLE_SAVINGS * saves);
+            }
+            offer.burst = offer.burst.min(saves);
+        }
+        offer.speed = offer.speed.min(speed);
+        offer.least_speed = offer.least_speed.min(least_speed);
+        offer.saved = offer.saved.min(self.saved);
+        offer.trickling = offer.trickling.max(own.trickling);
+    }
+
+    fn charge(&mut self, key: &(u64, String), grant: Grant) {
+        let Some(share) = self.clients.get_mut(key) else { return };
+        share.trickling += grant.tokens;
+        if grant.trickle.is_zero() {
+            self.saved -= std::mem::take(&mut share.trickling);
+        } else {
+            share.speed = share.trickling / grant.trickle.as_secs_f64();
         }
     }
 }
 
-impl TokenLimits {
-    fn with_rate(self) -> Self {
-        Self { rate: if self.rate == 0 { DEFAULT_RATE } else { self.rate }, ..self }
+/// The most that any demand can get of a rate if all smaller ones are met.
+fn largest_share(mut rate: f64, mut demands: Vec<f64>) -> f64 {
+    demands.sort_unstable_by(|a, b| b.total_cmp(a));
+    while let Some(smallest) = demands.pop() {
+        let equal = rate / (demands.len() + 1) as f64;
+        if smallest > equal {
+            return equal;
+        }
+        rate -= smallest;
     }
-}
-
-impl ClientShare {
-    /// Takes tokens, and a loan if there are too few. Returns the tokens and their trickle time.
-    ///
-    /// | debt, in refills of a period | speed of the loan |
-    /// |---|---|
-    /// | up to 2 | twice the refill rate |
-    /// | up to 3 | the refill rate |
-    /// | above | half the refill rate |
-    fn take(&mut self, needed: f64, rate: f64, burst: f64, period: Duration) -> (f64, Duration) {
-        if self.tokens >= needed {
-            self.tokens -= needed;
-            return (needed, Duration::ZERO);
-        }
-        let saved = self.tokens.max(0.0);
-        self.tokens -= saved;
-        let period_s = period.as_secs_f64();
-        let (mut granted, mut trickle_s, mut debt_max) = (saved, 0.0, 0.0);
-        // A bucket that saves at most the refill of a second has no bursts to smooth.
-        let fastest = if burst > 0.0 && burst <= rate { 1 } else { 2 };
-        for factor in (1..=fastest).rev() {
-            let speed = f64::from(factor) * rate;
-            debt_max += speed * period_s;
-            let room = debt_max + self.tokens;
-            if room <= 0.0 || granted >= needed || trickle_s >= period_s {
-                continue;
-            }
-            let missing = needed - granted;
-            let lent = if room > missing { missing } else { room.min((period_s - trickle_s) * speed) };
-            self.tokens -= lent;
-            granted += lent;
-            trickle_s += if room > missing { granted } else { lent } / speed;
-        }
-        let least = needed.min(rate * period_s / 2.0);
-        if granted < least {
-            self.tokens -= least - granted;
-            granted = least;
-        }
-        // Without saved tokens, the client must wait for the refill of the whole period.
-        let trickle = if saved > 0.0 { Duration::from_secs_f64(trickle_s.min(period_s)) } else { period };
-        (granted, trickle)
-    }
+    f64::INFINITY
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::{prop, proptest};
-
-    use super::*;
-
-    const PERIOD: Duration = Duration::from_secs(10);
-
-    fn at(seconds: f64) -> BootTime {
-        BootTime((seconds * 1e9) as u64)
-    }
-
-    fn bucket(rate: u64, burst: i64) -> TokenBucket {
-        TokenBucket::new(TokenLimits { rate, burst }, at(0.0))
-    }
-
-    /// Tokens and trickle time in ms, both rounded.
-    fn ask(bucket: &mut TokenBucket, client: u64, needed: f64, seconds: f64) -> (i64, u128) {
-        let grant = bucket.request(client, needed, PERIOD, at(seconds));
-        (grant.tokens.round() as i64, grant.trickle.as_millis())
-    }
-
-    #[test]
-    fn saved_tokens_come_immediately_and_loans_get_slower() {
-        let mut bucket = bucket(2_000, 200_000);
-        bucket.spare = 200_000.0;
-        let mut ask = |needed| ask(&mut bucket, 1, needed, 0.0);
-        assert_eq!(ask(100_000.0), (100_000, 0));
-        assert_eq!(ask(101_000.0), (101_000, 10_000), "1,000 are lent");
-        assert_eq!(ask(35_000.0), (35_000, 10_000), "at twice the rate");
-        assert_eq!(ask(60_000.0), (22_000, 10_000), "4,000 at twice the rate, then 18,000 in 9 s");
-        assert_eq!(ask(3_000.0), (3_000, 10_000));
-        assert_eq!(ask(12_000.0), (10_000, 10_000), "half the rate is always given");
-    }
-
-    #[test]
-    fn the_refill_pays_debts_back_and_is_saved_up_to_the_burst_limit() {
-        let mut bucket = bucket(1_000, 3_000);
-        assert_eq!(ask(&mut bucket, 1, 4_000.0, 0.0).0, 4_000);
-        assert_eq!(bucket.tokens().round(), -1_000.0);
-        assert_eq!(ask(&mut bucket, 1, 500.0, 1.5), (500, 0), "1,500 came, 1,000 were owed");
-        assert_eq!(ask(&mut bucket, 1, 3_000.0, 60.0), (3_000, 0));
-        assert_eq!(bucket.tokens().round(), 0.0, "no more than 3,000 were saved");
-    }
-
-    #[test]
-    fn without_a_burst_limit_there_is_no_limit() {
-        let mut bucket = bucket(1, -1);
-        let grant = bucket.request(1, 1e12, PERIOD, at(0.0));
-        assert_eq!(grant, Grant { tokens: 1e12, trickle: Duration::ZERO, burst: -1 });
-    }
-
-    #[test]
-    fn a_group_that_saves_nothing_lends_immediately() {
-        let grant = bucket(2_000, 0).request(7, 100.0, Duration::from_secs(5), at(0.0));
-        assert_eq!(grant, Grant { tokens: 100.0, trickle: Duration::from_secs(5), burst: 0 });
-    }
-
-    #[test]
-    fn clients_share_and_who_asks_for_less_gets_more() {
-        let mut bucket = bucket(1_000, 10_000);
-        ask(&mut bucket, 1, 4_000.0, 0.0);
-        assert_eq!(ask(&mut bucket, 2, 1_000.0, 0.0), (1_000, 0), "the 6,000 left are divided");
-        assert_eq!(bucket.clients[&1].tokens.round(), 3_000.0);
-        ask(&mut bucket, 1, 3_000.0, 0.0);
-        let part_of = bucket.parts();
-        let (greedy, modest) = (part_of(&bucket.clients[&1]), part_of(&bucket.clients[&2]));
-        assert!(modest > greedy && (greedy + modest - 1.0).abs() < 1e-9, "{greedy} {modest}");
-        // A client that needs nothing leaves its tokens to the others.
-        let before = bucket.tokens();
-        assert_eq!(ask(&mut bucket, 2, 0.0, 0.0), (0, 0));
-        assert_eq!((bucket.clients.len(), bucket.clients[&1].tokens), (1, before));
-        // A client that is silent for 10 min loses its share, too.
-        ask(&mut bucket, 3, 1.0, 1_000.0);
-        assert_eq!(bucket.clients.len(), 1);
-    }
-
-    #[test]
-    fn new_limits_forgive_debts() {
-        let mut bucket = bucket(10, 10);
-        ask(&mut bucket, 1, 1_000.0, 0.0);
-        assert!(bucket.tokens() < 0.0);
-        bucket.set_limits(TokenLimits { rate: 1_000, burst: 1_000 }, at(0.0));
-        assert_eq!(bucket.tokens(), 0.0);
-        assert_eq!(ask(&mut bucket, 1, 1_000.0, 1.0), (1_000, 0));
-    }
-
-    proptest! {
-        /// However clients ask, each token that they spend was saved, refilled or lent.
-        #[test]
-        fn no_token_comes_from_nowhere(
-            asks in prop::collection::vec((0_u64..5, 0.0..1e6_f64, 0.0..10.0_f64), 1..200)
-        ) {
-            let (rate, burst) = (1_000, 5_000);
-            let mut bucket = bucket(rate, burst);
-            let (mut now, mut spent) = (0.0, 0.0);
-            for (client, needed, pause) in asks {
-                now += pause;
-                let grant = bucket.request(client, needed, Duration::from_secs(1), at(now));
-                assert!(grant.tokens >= 0.0 && grant.tokens <= needed.max(0.0) + 1e-6, "{grant:?} for {needed}");
-                assert!(grant.trickle <= Duration::from_secs(1));
-                spent += grant.tokens;
-                let owned = burst as f64 + rate as f64 * now;
-                assert!((owned - spent - bucket.tokens()) > -1e-3, "{spent} of {owned}, {} left", bucket.tokens());
-            }
-        }
-    }
-}
+mod tests;

@@ -28,20 +28,9 @@ pub(crate) enum Stall {
     Apply,
 }
 
-impl Stall {
-    /// A member reports its stall in the `priority` field of its responses to the leader. raft-rs reads that
-    /// field only in vote requests, and versions that do not know a value ignore it.
-    pub fn priority(self) -> i64 {
-        match self {
-            Self::Apply => -1,
-            Self::Log => -2,
-        }
-    }
-
-    pub fn from_priority(priority: i64) -> Option<Self> {
-        [Self::Log, Self::Apply].into_iter().find(|stall| stall.priority() == priority)
-    }
-}
+/// A stalled member puts this into the `priority` field of its responses to the leader. raft-rs reads that
+/// field only in vote requests, so the report does not affect elections.
+pub(crate) const STALLED_PRIORITY: i64 = -1;
 
 /// The state of the apply thread that other threads can read.
 #[derive(Default)]
@@ -143,6 +132,10 @@ impl StallDetector {
         let took = std::mem::take(&mut self.current_write);
         self.slow_writes = if took < SLOW_WRITE { Duration::ZERO } else { self.slow_writes + took };
         self.without_write = Duration::ZERO;
+        // No ticks come during a write, so a slow log would hide a job that hangs.
+        if self.progress.finished_jobs.load(Relaxed) < self.timed_job {
+            self.waited = self.waited.saturating_add(took);
+        }
         self.last_writes = [took, self.last_writes[0]];
     }
 

@@ -11,6 +11,7 @@ use super::outgoing_snapshot::OutgoingSnapshot;
 use crate::apply::Job;
 use crate::env::Env;
 use crate::inbox::Control;
+use crate::stall::{STALLED_PRIORITY, Stall};
 use crate::{BootTime, Mark, convert};
 
 /// A Ready whose writes are gathered and not yet on disk.
@@ -212,8 +213,9 @@ impl Group {
         };
         let is_response = matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
         let echo_ns = if is_response { self.leader_clock.echo(message.term, message.to) } else { 0 };
-        if is_response && let Some(stall) = env.stalls.stall() {
-            message.priority = stall.priority();
+        let stall = env.stalls.stall().filter(|_| is_response);
+        if stall.is_some() {
+            message.priority = STALLED_PRIORITY;
         }
         let asks_vote = matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let (to, index) = (message.to, message.get_snapshot().get_metadata().index);
@@ -228,6 +230,7 @@ impl Group {
             commit_term,
             counts_on,
             disk_full: env.space.is_full(),
+            only_log_is_slow: stall == Some(Stall::Log),
             without_majority: asks_vote && self.membership.ignores_voters(),
             ..Envelope::default()
         };

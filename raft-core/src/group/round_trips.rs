@@ -23,6 +23,8 @@ struct Samples {
     shortest: Option<Duration>,
     earlier: VecDeque<Duration>,
     usual: Duration,
+    /// The intervals in a row without a response.
+    silences: usize,
 }
 
 impl RoundTrips {
@@ -45,17 +47,17 @@ impl RoundTrips {
         self.0.get(&member).map(|samples| samples.usual).unwrap_or_default()
     }
 
-    /// The time in which this many other voters respond, or all if fewer are known.
+    /// The time in which this many other voters respond, or that of the farthest if too few still do.
     pub fn to_nearest(&self, count: usize) -> Duration {
-        let all = || self.0.values().map(|samples| samples.usual);
-        let suffices =
-            |time: &Duration| all().filter(|other| other <= time).count() >= count.min(self.0.len());
-        all().filter(suffices).min().unwrap_or_default()
+        let running = || self.0.values().filter(|it| it.silences < SAMPLES).map(|it| it.usual);
+        let sufficient = running().filter(|time| running().filter(|other| other <= time).count() >= count);
+        sufficient.min().or_else(|| self.0.values().map(|it| it.usual).max()).unwrap_or_default()
     }
 }
 
 impl Samples {
     fn end_interval(&mut self) {
+        self.silences = if self.shortest.is_some() { 0 } else { self.silences + 1 };
         self.earlier.extend(self.shortest.take());
         if self.earlier.len() > SAMPLES {
             self.earlier.pop_front();
@@ -110,8 +112,14 @@ mod tests {
     #[test]
     fn a_distant_member_counts_only_if_it_is_needed() {
         let usual = |ms| Samples { usual: Duration::from_millis(ms), ..Samples::default() };
-        let trips = RoundTrips((2..).zip([800, 1, 3, 1].map(usual)).collect());
+        let mut trips = RoundTrips((2..).zip([800, 1, 3, 1].map(usual)).collect());
         assert_eq!([2, 3, 4, 9].map(|count| trips.to_nearest(count).as_millis()), [1, 3, 800, 800]);
+        for second in 1..=5 {
+            trips.responded(2, at(second * 1_000), at(second * 1_000 + 800));
+            trips.responded(3, at(second * 1_000), at(second * 1_000 + 1));
+            trips.end_interval(|_| true, at(second * 1_000 + 800));
+        }
+        assert_eq!(trips.to_nearest(2).as_millis(), 800, "two near members have died");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::message_filter::MessageFilter;
 use crate::env::Env;
 use crate::log::GroupLog;
 use crate::snapshots::ReceivedFile;
-use crate::stall::Stall;
+use crate::stall::{STALLED_PRIORITY, Stall};
 use crate::{BootTime, convert};
 
 /// The result of handling a received message.
@@ -247,7 +247,11 @@ impl Received {
             echo: BootTime(envelope.echo_ns),
             promise: Duration::from_millis(envelope.promise_ms.into()),
             disk_full: envelope.disk_full,
-            stall: Stall::from_priority(priority),
+            stall: (priority == STALLED_PRIORITY).then_some(if envelope.only_log_is_slow {
+                Stall::Log
+            } else {
+                Stall::Apply
+            }),
         }
     }
 }

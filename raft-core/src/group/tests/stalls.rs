@@ -5,7 +5,7 @@ use proto::raftcore::Envelope;
 
 use super::Rig;
 use crate::group::timing::SILENCES_EVERY;
-use crate::stall::Stall;
+use crate::stall::STALLED_PRIORITY;
 use crate::{GroupConfig, ProposeError, Role};
 
 /// The apply thread has hung for so long that a leader must resign.
@@ -19,8 +19,7 @@ fn stall(rig: &mut Rig) {
 /// Member 2 reports a stall in its response to a heartbeat that was sent now.
 fn report_stall(rig: &mut Rig) {
     let msg_type = MessageType::MsgHeartbeatResponse as i32;
-    let message =
-        Message { msg_type, from: 2, term: 2, priority: Stall::Apply.priority(), ..Message::default() };
+    let message = Message { msg_type, from: 2, term: 2, priority: STALLED_PRIORITY, ..Message::default() };
     rig.receive_envelope(message, Envelope { echo_ns: rig.env.now.0, ..Envelope::default() }, None);
     rig.settle();
 }

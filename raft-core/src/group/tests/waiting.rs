@@ -96,7 +96,7 @@ fn rule_2_a_leader_falls_silent_when_slow_writes_end_its_lease_if_others_can_rep
         for id in running {
             let follower = rig.group.followers.get_mut(id).unwrap();
             follower.received(false, rig.env.now + Duration::from_millis(3_900));
-            follower.stalled = is_stalled;
+            follower.stall = is_stalled.then_some(crate::stall::Stall::Log);
         }
         rig.env.now = rig.env.now + Duration::from_millis(age_ms);
         rig.group.wait_for_disk(Duration::from_secs(1), &[], &rig.env);

@@ -42,11 +42,15 @@ pub async fn check(world: &World, meter: &Meter) {
 
     meter.reset();
     let write = async || client_of(world.any_member()).put("slow", "").await.is_ok();
-    let is_ready =
-        async || world.any_member().exchange("GET /readyz", "").await.is_some_and(|it| it.0 == 200);
-    let (failed, unready) = tokio::join!(failed_percent(write), failed_percent(is_ready));
+    let unready = join_all(members.iter().map(|node| {
+        failed_percent(async || node.exchange("GET /readyz", "").await.is_some_and(|it| it.0 == 200))
+    }));
+    let (failed, unready) = tokio::join!(failed_percent(write), unready);
     check!(failed <= FAILED_PERCENT_MAX, "{failed} % of the writes failed");
-    check!(unready <= FAILED_PERCENT_MAX, "members were unready for {unready} % of the time");
+    check!(
+        unready.iter().all(|it| *it <= FAILED_PERCENT_MAX),
+        "members were unready for {unready:?} % of the time"
+    );
 
     set_round_trip(&Vec::from_iter(members.iter().map(|node| node.host)), Duration::ZERO);
     for node in members {

@@ -270,6 +270,10 @@ codes! {
         "A member's disk is full. It transfers leadership to a member with free space, if there is one. Once it has used its 32 MiB reserve, its writes block and it can neither lead nor follow.",
         "When less than 16 MiB or 16 inodes are free, or a write fails for lack of space.",
         "Free 64 MiB and 64 inodes on the disk that holds its `--data-dir`. The member then resumes automatically.";
+    QuotaExceeded, "QUOTA_EXCEEDED", Degraded, "PD's key space is full",
+        "The keys and their history exceed the quota, so other programs cannot write keys or get leases. DDL, GC, changefeeds and starts of TiDB fail, while timestamps, IDs and scheduling go on.",
+        "At `quota-backend-bytes`, or earlier if the leader's disk could not hold that much.",
+        "Stop the program that writes the keys that the message names, and [free the space](disk.md#the-quota-for-keys).";
     MemberWrongUrl, "MEMBER_WRONG_URL", Degraded, "{} is advertising a wrong URL",
         "A member advertises a URL that leads to another member, or to none. It becomes leader only if no other member can.",
         "Within seconds. In a group of one, after 15 s without any store heartbeat.",
@@ -378,6 +382,10 @@ codes! {
         "The leader wants to hand over, for example to a member with a higher priority, but that member does not take over. Each attempt holds back writes, so the pause between attempts doubles, up to about 5 minutes.",
         "After the first failed attempt.",
         "Check the network and the disk of the member that the message names, or lower its priority.";
+    QuotaLow, "QUOTA_LOW", Attention, "PD's key space is filling up",
+        "The keys and their history are on the way to `QUOTA_EXCEEDED`.",
+        "At half of the quota.",
+        "Check the program that writes the keys that the message names. If it needs the space, [raise the quota](disk.md#the-quota-for-keys).";
     DnsFailing, "DNS_FAILING", Attention, "DNS is failing on {}",
         "A member's lookups of other members fail or are slow. It uses their last known addresses, so it cannot follow one that moves.",
         "After 10 s.",

@@ -141,16 +141,19 @@ impl Map {
         if !path.exists() {
             return remove_draft(directory);
         }
-        let copy = |made: &Map| {
-            let old = Self::open_file(path, REWRITE_CACHE_BYTES, Check::AtOpen, &space)?;
-            old.view()?.each(|entry| {
-                made.write(Batch {
-                    writes: vec![(entry.key().to_vec(), Some(Bytes::copy_from_slice(entry.value())))],
-                })
-            })
-        };
+        let copy =
+            |made: &Map| Self::open_file(path, REWRITE_CACHE_BYTES, Check::AtOpen, &space)?.copy_into(made);
         Self::make(directory, REWRITE_CACHE_BYTES, &space, copy)?;
         sync_directory(directory)
+    }
+
+    /// Writes all entries to another map, without syncing it.
+    pub fn copy_into(&self, other: &Self) -> io::Result<()> {
+        self.view()?.each(|entry| {
+            other.write(Batch {
+                writes: vec![(entry.key().to_vec(), Some(Bytes::copy_from_slice(entry.value())))],
+            })
+        })
     }
 
     /// Checks that the disk has room for [`Map::open`] to copy a map of format 1, if there is one in

@@ -123,6 +123,11 @@ impl Space {
         &self.cipher
     }
 
+    /// The free space at the last check.
+    pub fn free(&self) -> Free {
+        *self.free.lock()
+    }
+
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }

@@ -48,13 +48,8 @@ async fn watch(
     let seen = session.kv().revision();
     let first = session.confirm(all_encoded(&call, &session).await).await?.into_inner()?;
     let range = KeyRange::prefix(session.keys.keyspace_metas());
-    let changes = watches::open::<wire::WatchKeyspacesResponse>(
-        call,
-        session,
-        range,
-        Some(Revision(seen.0 + 1)),
-        false,
-    )?;
+    let changes =
+        watches::open::<wire::WatchKeyspacesResponse>(call, range, Some(Revision(seen.0 + 1)), false)?;
     Ok(changes.map(|changes| -> BoxStream<_> {
         Box::pin(stream::once(ready(Ok(first))).chain(changes.map_ok(Encoded::from)))
     }))
@@ -131,19 +126,19 @@ async fn update_state(
 }
 
 impl WatchMessage for wire::WatchKeyspacesResponse {
-    fn events(session: &LeaderSession, batch: WatchBatch) -> Option<Self> {
+    fn events(cluster_id: u64, batch: WatchBatch) -> Option<Self> {
         let put = batch.events.into_iter().filter(|event| matches!(event.kind, EventKind::Put));
         let decode = |record: bytes::Bytes| {
             let decoded = wire::KeyspaceMeta::decode(record);
             decoded.inspect_err(|error| warn!(%error, "the record of a keyspace is broken")).ok()
         };
         let keyspaces: Vec<_> = put.filter_map(|event| decode(event.kv.value)).collect();
-        let header = Some(header::header(session.cluster_id));
+        let header = Some(header::header(cluster_id));
         (!keyspaces.is_empty()).then_some(Self { header, keyspaces })
     }
 
-    fn compacted(session: &LeaderSession, error: &KvError, _: Revision) -> Self {
-        let header = header::with_error(session.cluster_id, ErrorType::DataCompacted, error.to_string());
+    fn compacted(cluster_id: u64, error: &KvError, _: Revision) -> Self {
+        let header = header::with_error(cluster_id, ErrorType::DataCompacted, error.to_string());
         Self { header: Some(header), ..Self::default() }
     }
 }

@@ -5,9 +5,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::{StreamExt, stream};
 use pd_cluster::LeaderSession;
 use pd_front::Policy;
 use pd_kv::etcd::{Operation, Put, Transaction, TransactionError};
+use pd_kv::keys::{self, RESOURCE_GROUPS};
 use pd_kv::state::{
     Event, EventKind, KeyRange, KeyValue, KvError, Op, OpResult, RangeResult, Revision, WatchBatch,
 };
@@ -43,7 +45,35 @@ async fn watch(
     if let Some(old) = OldEtcd::owning(&call, &range).await? {
         return old.watch(session, range, from, asked.prev_kv).await;
     }
-    watches::open(call, session, range, from, asked.prev_kv)
+    let is_of_groups = range.start.starts_with(RESOURCE_GROUPS.as_bytes()) && keys::is_own(&range);
+    match from.filter(|from| is_of_groups && *from < session.kv().compacted()) {
+        Some(from) => resume(call, range, from, asked.prev_kv).await,
+        None => watches::open(call, range, from, asked.prev_kv),
+    }
+}
+
+/// Reports a compaction, and then continues with all changes that are still known. TiKV reads the resource
+/// groups again after that error, but TiDB ignores it, and would ask for the same revision for ever.
+async fn resume(
+    call: Call,
+    range: KeyRange,
+    asked: Revision,
+    prev_kv: bool,
+) -> RpcResult<BoxStream<wire::WatchResponse>> {
+    let (cluster_id, compacted) = (call.pd().cluster_id(), call.pd().kv.compacted());
+    let later = watches::open(call.clone(), range.clone(), Some(compacted), prev_kv)?;
+    let read = ranges::bulk_read(&call, move |kv| kv.range(&range, 0, Some(compacted))).await;
+    let mut missed = read.map_err(PdError::from)?.kvs;
+    missed.retain(|kv| (asked..compacted).contains(&kv.mod_revision));
+    missed.sort_by_key(|kv| kv.mod_revision);
+
+    let notice =
+        wire::WatchResponse::compacted(cluster_id, &KvError::Compacted { asked, compacted }, compacted);
+    let missed = missed.into_iter().filter_map(move |kv| {
+        let (revision, events) = (kv.mod_revision, vec![Event { kind: EventKind::Put, kv, prev_kv: None }]);
+        wire::WatchResponse::events(cluster_id, WatchBatch { revision, events })
+    });
+    Ok(later.map(|later| stream::iter([notice].into_iter().chain(missed).map(Ok)).chain(later).boxed()))
 }
 
 async fn get(call: Call, request: Request<wire::GetRequest>) -> RpcResult<wire::GetResponse> {
@@ -57,14 +87,15 @@ async fn get(call: Call, request: Request<wire::GetRequest>) -> RpcResult<wire::
         };
         if let Some(old) = OldEtcd::owning(call, &wanted.range).await? {
             let RangeResult { revision, kvs, count, more } = old.read(wanted).await?;
-            let (header, kvs) = (Some(header_at(&session, revision)), kvs.into_iter().map(plain).collect());
+            let (header, kvs) =
+                (Some(header_at(session.cluster_id, revision)), kvs.into_iter().map(plain).collect());
             return Ok(Response::new(wire::GetResponse { header, kvs, count: signed(count), more }));
         }
         session.kv().catch_up().await.map_err(|_| NotLeader)?;
         match session.during(ranges::read::<wire::GetResponse>(call, wanted)).await? {
             Ok(found) => {
                 let head = wire::GetResponse {
-                    header: Some(header_at(&session, found.revision)),
+                    header: Some(header_at(session.cluster_id, found.revision)),
                     kvs: Vec::new(),
                     count: signed(found.count),
                     more: found.more,
@@ -73,7 +104,7 @@ async fn get(call: Call, request: Request<wire::GetRequest>) -> RpcResult<wire::
             }
             Err(ReadError::Rejected(status)) => Err(status),
             Err(ReadError::State(error @ KvError::Compacted { .. })) => {
-                let header = Some(compacted(&session, &error));
+                let header = Some(compacted(session.cluster_id, &error));
                 Ok(Response::new(wire::GetResponse { header, ..Default::default() }))
             }
             Err(ReadError::State(error)) => Err(Status::unknown(error.to_string())),
@@ -93,7 +124,7 @@ async fn put(call: Call, request: Request<wire::PutRequest>) -> RpcResult<wire::
                     .await?
             }
         };
-        let header = Some(header_at(&session, revision));
+        let header = Some(header_at(session.cluster_id, revision));
         Ok(Response::new(wire::PutResponse { header, prev_kv: previous.pop().map(plain) }))
     };
     call.leader().respond(work).await
@@ -112,7 +143,7 @@ async fn delete(call: Call, request: Request<wire::DeleteRequest>) -> RpcResult<
             None => write(&session, Operation::Delete { range, prev_kv }).await?,
         };
         Ok(Response::new(wire::DeleteResponse {
-            header: Some(header_at(&session, revision)),
+            header: Some(header_at(session.cluster_id, revision)),
             // tikv/pd does not set it. Clients know that and count the returned keys.
             deleted: 0,
             prev_kvs: previous.into_iter().map(plain).collect(),
@@ -128,7 +159,7 @@ impl CarriesKeys for wire::GetResponse {
 }
 
 impl WatchMessage for wire::WatchResponse {
-    fn events(session: &LeaderSession, batch: WatchBatch) -> Option<Self> {
+    fn events(cluster_id: u64, batch: WatchBatch) -> Option<Self> {
         let event = |event: Event| wire::Event {
             r#type: match event.kind {
                 EventKind::Put => wire::event::EventType::Put,
@@ -139,14 +170,14 @@ impl WatchMessage for wire::WatchResponse {
             prev_kv: event.prev_kv.map(plain),
         };
         Some(Self {
-            header: Some(header_at(session, batch.revision)),
+            header: Some(header_at(cluster_id, batch.revision)),
             compact_revision: 0,
             events: batch.events.into_iter().map(event).collect(),
         })
     }
 
-    fn compacted(session: &LeaderSession, error: &KvError, start: Revision) -> Self {
-        let header = Some(compacted(session, error));
+    fn compacted(cluster_id: u64, error: &KvError, start: Revision) -> Self {
+        let header = Some(compacted(cluster_id, error));
         Self { header, compact_revision: signed(start.0), events: Vec::new() }
     }
 }
@@ -175,15 +206,15 @@ fn range(key: Bytes, end: Bytes) -> Result<KeyRange, Status> {
     Ok(KeyRange::from_etcd(key, end))
 }
 
-fn header_at(session: &LeaderSession, revision: Revision) -> wire::ResponseHeader {
-    wire::ResponseHeader { cluster_id: session.cluster_id, error: None, revision: signed(revision.0) }
+fn header_at(cluster_id: u64, revision: Revision) -> wire::ResponseHeader {
+    wire::ResponseHeader { cluster_id, error: None, revision: signed(revision.0) }
 }
 
 /// The header for a revision whose history was compacted. Clients then start again from the current state.
-fn compacted(session: &LeaderSession, error: &KvError) -> wire::ResponseHeader {
+fn compacted(cluster_id: u64, error: &KvError) -> wire::ResponseHeader {
     let kind = wire::ErrorType::DataCompacted.into();
     let error = Some(wire::Error { r#type: kind, message: error.to_string() });
-    wire::ResponseHeader { error, ..header_at(session, Revision(0)) }
+    wire::ResponseHeader { error, ..header_at(cluster_id, Revision(0)) }
 }
 
 /// Reads return only keys and values.

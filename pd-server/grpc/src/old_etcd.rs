@@ -91,7 +91,7 @@ impl<'a> OldEtcd<'a> {
         Ok((revision_in(done.header), previous.map(Into::into).collect()))
     }
 
-    /// Like [`watches::open`]. The watch also ends when the keys move.
+    /// Like [`watches::open`]. The watch ends with the term, and when the keys move.
     pub async fn watch<A: WatchMessage>(
         &self,
         session: Arc<LeaderSession>,
@@ -126,7 +126,7 @@ fn message<A: WatchMessage>(session: &LeaderSession, response: WatchResponse) ->
     if response.compact_revision != 0 {
         let compacted = Revision(response.compact_revision.unsigned_abs());
         let error = KvError::Compacted { asked: Revision(0), compacted };
-        return Ok(Some(A::compacted(session, &error, compacted)));
+        return Ok(Some(A::compacted(session.cluster_id, &error, compacted)));
     }
     if response.canceled {
         return Err(Status::unknown(response.cancel_reason));
@@ -138,7 +138,7 @@ fn message<A: WatchMessage>(session: &LeaderSession, response: WatchResponse) ->
     };
     let events: Vec<Event> = response.events.into_iter().map(event).collect();
     let revision = events.last().map(|last| last.kv.mod_revision);
-    Ok(revision.and_then(|revision| A::events(session, WatchBatch { revision, events })))
+    Ok(revision.and_then(|revision| A::events(session.cluster_id, WatchBatch { revision, events })))
 }
 
 /// A range in etcd's notation.

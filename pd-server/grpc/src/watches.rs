@@ -1,12 +1,10 @@
 //! Watches of keys that clients keep open. No value is read before there is memory for it.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use futures::stream;
-use pd_cluster::LeaderSession;
+use futures::future::BoxFuture;
+use futures::{FutureExt, stream};
 use pd_front::ResponseGuards;
-use pd_kv::state::{Event, KeyRange, KvError, Revision, WATCH_BYTES_MAX, Watch, WatchBatch};
+use pd_kv::state::{Event, KeyRange, KvError, Phase, Revision, WATCH_BYTES_MAX, Watch, WatchBatch};
 use pd_limits::{Memory, Permit};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
@@ -21,35 +19,48 @@ use crate::dispatch::rpcs::RpcResult;
 /// A message that a service sends on its watches.
 pub trait WatchMessage: Sized + Send + 'static {
     /// The message for the events of one or more revisions. `None` if the service does not report them.
-    fn events(session: &LeaderSession, batch: WatchBatch) -> Option<Self>;
+    fn events(cluster_id: u64, batch: WatchBatch) -> Option<Self>;
 
     /// The message for a watch whose history was compacted. The watch ends after it, and the client reads all
     /// keys again.
-    fn compacted(session: &LeaderSession, error: &KvError, start: Revision) -> Self;
+    fn compacted(cluster_id: u64, error: &KvError, start: Revision) -> Self;
 }
 
-/// Watches a range from a revision on, or from now on, as long as this member leads.
+/// Watches a range from a revision on, or from now on, as long as this member gets the changes of any
+/// leader. Ending it at a failover would be costly, because TiDB waits 30 s before it opens another.
 ///
 /// # Errors
 /// `RESOURCE_EXHAUSTED` if too many watches are open.
 pub fn open<A: WatchMessage>(
     call: Call,
-    session: Arc<LeaderSession>,
     range: KeyRange,
     from: Option<Revision>,
     prev_kv: bool,
 ) -> RpcResult<BoxStream<A>> {
     let permit = admit(&call, &range)?;
     let memory = ResponseGuards::default();
-    let state = match session.kv().watch(range, from) {
+    let (cluster_id, outdated) = (call.pd().cluster_id(), outdated(&call));
+    let state = match call.pd().kv.watch(range, from) {
         Ok(watch) => {
             let reader = EventReader::new(call, memory.clone());
             let watch = watch.with_prev_kv(prev_kv);
-            Watching::Events { open: Box::new(WatchReader { watch, reader, _permit: permit }), session }
+            Watching::Events { open: Box::new(WatchReader { watch, reader, _permit: permit }), outdated }
         }
-        Err(error) => Watching::Failed { error, session },
+        Err(error) => Watching::Failed { error },
     };
-    Ok(guarded_stream(stream::unfold(state, Watching::next), memory))
+    Ok(guarded_stream(stream::unfold(state, move |state| state.next(cluster_id)), memory))
+}
+
+/// Resolves when this member has lost contact with the leader, or has handed the cluster back.
+fn outdated(call: &Call) -> BoxFuture<'static, ()> {
+    let (contact, mut phases) = (call.services().leader_contact.clone(), call.pd().kv.phases());
+    async move {
+        tokio::select! {
+            () = contact.lost() => {}
+            _ = phases.wait_for(|phase| matches!(phase, Phase::HandedBack(_))) => {}
+        }
+    }
+    .boxed()
 }
 
 /// A permit for a watch, in total and among those of the client's address.
@@ -90,8 +101,8 @@ pub struct EventReader {
 
 /// The state of a watch's stream.
 enum Watching {
-    Events { open: Box<WatchReader>, session: Arc<LeaderSession> },
-    Failed { error: KvError, session: Arc<LeaderSession> },
+    Events { open: Box<WatchReader>, outdated: BoxFuture<'static, ()> },
+    Failed { error: KvError },
     Ending { status: Status },
     Over,
 }
@@ -168,27 +179,27 @@ impl EventReader {
 }
 
 impl Watching {
-    async fn next<A: WatchMessage>(mut self) -> Option<(Result<A, Status>, Self)> {
+    async fn next<A: WatchMessage>(mut self, cluster_id: u64) -> Option<(Result<A, Status>, Self)> {
         loop {
             match self {
-                Self::Events { mut open, session } => {
+                Self::Events { mut open, mut outdated } => {
                     let next = tokio::select! {
                         next = open.next() => next,
-                        () = session.ended() => return Some((Err(header::not_leader()), Self::Over)),
+                        () = &mut outdated => return Some((Err(header::not_leader()), Self::Over)),
                     };
                     match next {
-                        Ok(Ok((batch, memory))) => match A::events(&session, batch) {
+                        Ok(Ok((batch, memory))) => match A::events(cluster_id, batch) {
                             Some(response) => {
                                 open.reader.keep(memory);
-                                return Some((Ok(response), Self::Events { open, session }));
+                                return Some((Ok(response), Self::Events { open, outdated }));
                             }
-                            None => self = Self::Events { open, session },
+                            None => self = Self::Events { open, outdated },
                         },
-                        Ok(Err(error)) => return Some(failed(&error, &session)),
+                        Ok(Err(error)) => return Some(failed(&error, cluster_id)),
                         Err(full) => return Some((Err(full), Self::Over)),
                     }
                 }
-                Self::Failed { error, session } => return Some(failed(&error, &session)),
+                Self::Failed { error } => return Some(failed(&error, cluster_id)),
                 Self::Ending { status } => return Some((Err(status), Self::Over)),
                 Self::Over => return None,
             }
@@ -196,11 +207,11 @@ impl Watching {
     }
 }
 
-fn failed<A: WatchMessage>(error: &KvError, session: &LeaderSession) -> (Result<A, Status>, Watching) {
+fn failed<A: WatchMessage>(error: &KvError, cluster_id: u64) -> (Result<A, Status>, Watching) {
     let status = Status::unknown(error.to_string());
     match error {
         KvError::Compacted { compacted, .. } => {
-            (Ok(A::compacted(session, error, *compacted)), Watching::Ending { status })
+            (Ok(A::compacted(cluster_id, error, *compacted)), Watching::Ending { status })
         }
         _ => (Err(status), Watching::Over),
     }

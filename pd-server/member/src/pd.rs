@@ -219,7 +219,7 @@ impl Pd {
         let lease = raft.lease(PD_GROUP).ok_or_else(gone)?;
         directory.set_status(status.clone());
 
-        let kv = Kv::new(view, raft.clone());
+        let kv = Kv::new(view, raft.clone(), config.quota_bytes());
         let replicated_config = ReplicatedConfig::new(
             kv.clone(),
             Arc::clone(&clock),
@@ -232,8 +232,15 @@ impl Pd {
             Arc::clone(&clock),
             Box::new(move |term, now| lease_holds(&timestamps, Term(term), now)),
         )?;
-        let leadership =
-            Leadership::new(raft.clone(), status, lease, kv.announced(), members.clone(), origin);
+        let leadership = Leadership::new(
+            raft.clone(),
+            status,
+            lease,
+            kv.announced(),
+            members.clone(),
+            origin,
+            config.first_controller(),
+        );
         let membership = Membership::new(kv.clone(), leadership.clone(), members.clone());
         let migration = Migration::new(kv.clone(), members.clone(), files);
         cluster_service.open(membership.clone());

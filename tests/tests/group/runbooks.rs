@@ -25,6 +25,7 @@ async fn follow(cluster: &mut Cluster, commands: Vec<String>) -> Result<()> {
     let member = cluster.member(0);
     for command in commands {
         match Vec::from_iter(command.split(' '))[..] {
+            ["systemctl", "stop", "pd-server"] if !member.process().is_running() => {}
             ["systemctl", "stop", "pd-server"] => member.kill()?,
             ["systemctl", "start", "pd-server"] => member.start()?,
             ["mv", from, to] => std::fs::rename(from, to)?,

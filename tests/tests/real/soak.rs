@@ -4,6 +4,7 @@
 //! A restart would hide a leak, so the first member is never killed, and it gets the leadership back after
 //! each fault.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,7 @@ const ROWS: u64 = 256;
 const RESOURCES: [(&str, u64); 4] =
     [("bytes of memory", 10 << 20), ("bytes in files", 10 << 20), ("threads", 3), ("descriptors", 6)];
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     LeaderKilled,
     StoreKilled,
@@ -45,6 +46,7 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
     let mut scenario = Scenario::start(3, 4).await?;
     scenario.pd.run("config set split-merge-interval 1m").await?;
     let (start, mut samples, mut not_ok) = (Instant::now(), Vec::new(), Vec::new());
+    let mut pauses = BTreeMap::<Fault, Duration>::new();
     for (round, fault) in FAULTS.into_iter().cycle().enumerate() {
         lead(&scenario, 0).await?;
         scenario.healthy().await?;
@@ -66,10 +68,15 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
             break;
         }
         eprintln!("fault: {fault:?}");
+        scenario.take_longest_pause()?;
         Box::pin(cause(&mut scenario, fault, round)).await?;
         scenario.progress().await?;
         scenario.healthy().await?;
+        let longest = pauses.entry(fault).or_default();
+        *longest = scenario.take_longest_pause()?.max(*longest);
     }
+
+    eprintln!("longest SQL pause by fault: {pauses:.1?}");
     scenario.finish().await?;
     ensure!(not_ok.is_empty(), "the status was not ok at the end of rounds {not_ok:?}");
     ensure_level(&samples)

@@ -24,7 +24,16 @@ pub const KINDS: [(&str, u32); 9] = [
 
 /// The bits of an operator: its origin and what it changes.
 pub fn kind_bits(view: &OperatorView) -> u32 {
-    let bit = |name: &str| KINDS.iter().find(|(known, _)| *known == name).map_or(0, |(_, bit)| *bit);
+    let merges = view.steps.iter().any(|step| matches!(step, Step::MergeRegion { .. }));
+    named_bits(view) | if merges { bit("merge") } else { 0 }
+}
+
+fn bit(name: &str) -> u32 {
+    KINDS.iter().find(|(known, _)| *known == name).map_or(0, |(_, bit)| *bit)
+}
+
+/// As in tikv/pd v9, the text of a user's merge does not repeat that it is one.
+fn named_bits(view: &OperatorView) -> u32 {
     let origin = match view.kind {
         OperatorKind::Admin => bit("admin"),
         OperatorKind::Replica => bit("replica"),
@@ -51,7 +60,7 @@ pub fn kind_bits(view: &OperatorView) -> u32 {
 
 /// The same as names: `admin,region,leader`.
 pub fn kinds(view: &OperatorView) -> String {
-    let bits = kind_bits(view);
+    let bits = named_bits(view);
     let names: Vec<&str> = KINDS.iter().filter(|(_, bit)| bits & bit != 0).map(|(name, _)| *name).collect();
     names.join(",")
 }

@@ -113,6 +113,8 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         failed_transfers: pd.membership.failed_transfers(),
         unanswered_elections: pd.raft.timing(PD_GROUP).unanswered_elections,
         dns_outage_ms: pd.members.dns_outage().and_then(|outage| outage.as_millis().try_into().ok()),
+        quota: pd.kv.quota(),
+        largest_prefix: pd.kv.largest_prefix(),
         pauses: monitor.pauses.lock().clone(),
         clock_ahead_ms: u64::try_from(ahead_ms).unwrap_or(0),
         timestamps_ahead_ms: newest_ms.saturating_sub(as_of_ms),

@@ -21,6 +21,7 @@ mod member;
 pub mod mutes;
 mod parts;
 mod pauses;
+mod quota;
 mod reason;
 mod resolved_ts;
 mod rule_list;

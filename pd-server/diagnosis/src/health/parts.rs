@@ -116,6 +116,8 @@ pub struct MemberPart {
     pub failed_transfers: Option<FailedTransfers>,
     pub unanswered_elections: u32,
     pub dns_outage_ms: Option<u64>,
+    pub quota: pd_kv::state::Quota,
+    pub largest_prefix: Option<(Vec<u8>, u64)>,
     pub pauses: Pauses,
     pub shadow: Option<ShadowState>,
     /// Set once this group has stopped for good.

@@ -79,6 +79,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(timestamps(member));
         found.extend(availability::paused(member));
         found.extend(availability::failed_transfers(member));
+        found.extend(super::quota::check(member));
         found.extend(settings(member));
         found.extend(garbage::checks(member.gc_need.as_ref(), member.standing_safe_point, member.as_of_ms));
     } else if found.is_empty() {

@@ -10,8 +10,12 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
 use http::uri::{Authority, Scheme};
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Body as _, Frame};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use pd_front::{RequestContext, Responder, ResponseGuards};
@@ -20,6 +24,7 @@ use pd_member::pd::Pd;
 use pd_records::access::forward_certificate;
 use pd_records::author::FORWARDED_FOR;
 use tls::{Connector, Protocol, Tls, without_scheme};
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::body::Body;
@@ -40,10 +45,12 @@ const FORWARDED: &str = "pd-passed-on";
 /// Timeout for connecting to the leader. It is longer than any connection within a cluster takes, and shorter
 /// than the timeouts of clients.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// Pings find a leader that disappeared without closing its connections. Forwarded streams end then, and
-/// an idle connection is replaced before it fails the next call.
+/// Pings find a leader that disappeared without closing its connections, so that an idle connection is
+/// replaced before it fails the next call.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// A former leader that still runs gets this long to respond, because only it knows how a write has ended.
+const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
 
 /// A client for the leader. It connects when it is needed.
 pub type ForwardChannel = Client<Connector, Body>;
@@ -122,11 +129,36 @@ impl Forwarder {
         leader.client_urls.iter().find_map(|url| without_scheme(url).parse().ok())
     }
 
-    /// Sends the call to the leader and returns its response.
+    /// Sends the call to the leader and returns its response. The call ends once there is another leader,
+    /// because a frozen one would hold it for longer than short leases last.
     ///
     /// # Errors
     /// Too many calls are already being forwarded, or the leader cannot be reached.
     pub async fn forward(
+        &self,
+        rpc: &Rpc,
+        context: &RequestContext,
+        request: Request<axum::body::Body>,
+        to: Authority,
+    ) -> Result<Response<Body>, Status> {
+        let sent = self.send(rpc, context, request, to);
+        // These may themselves move leadership.
+        if rpc.path.ends_with("/MemberRemove") || rpc.path.ends_with("/MoveLeader") {
+            return sent.await;
+        }
+
+        let status =
+            if errors::apply_to(rpc.path) { || errors::leader_changed(()) } else { header::not_leader };
+        let mut ended = self.pd.leadership.superseded().then(|()| sleep(LAST_RESPONSE_WAIT)).boxed();
+        let response = tokio::select! {
+            biased;
+            response = sent => response?,
+            () = &mut ended => return Err(status()),
+        };
+        Ok(if rpc.kind == "unary" { response } else { response.map(|body| ending_with(body, ended, status)) })
+    }
+
+    async fn send(
         &self,
         rpc: &Rpc,
         context: &RequestContext,
@@ -188,6 +220,28 @@ impl Forwarder {
         response.extensions_mut().insert(ResponseGuards::from(permit));
         Ok(response)
     }
+}
+
+/// Passes a stream on until `ended` resolves or the leader's connection breaks, and then sends `status`.
+fn ending_with(body: Body, ended: BoxFuture<'static, ()>, status: fn() -> Status) -> Body {
+    // An error is in the headers, which must then end the stream.
+    if body.is_end_stream() {
+        return body;
+    }
+    let frames = stream::unfold(Some((body, ended)), move |open| async move {
+        let (mut body, mut ended) = open?;
+        let frame = tokio::select! {
+            biased;
+            frame = body.frame() => frame?.ok(),
+            () = &mut ended => None,
+        };
+        if let Some(frame) = frame {
+            return Some((Ok(frame), Some((body, ended))));
+        }
+        let mut trailers = HeaderMap::new();
+        Some((status().add_header(&mut trailers).map(|()| Frame::trailers(trailers)), None))
+    });
+    Body::new(StreamBody::new(frames.fuse()))
 }
 
 /// Whether `host` is one of the URLs, whatever the scheme.

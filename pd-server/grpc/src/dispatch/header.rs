@@ -103,6 +103,7 @@ impl From<KvError> for PdError {
             KvError::Fenced { .. } | KvError::Behind => Self::not_leader(),
             KvError::Propose(ProposeError::Busy(_)) => Self::Status(Status::unavailable(error.to_string())),
             KvError::Propose(_) => Self::not_leader(),
+            KvError::QuotaExceeded => Self::Status(crate::etcd::errors::of_state(error)),
             KvError::Compacted { .. }
             | KvError::Future { .. }
             | KvError::TooManyOperations { .. }

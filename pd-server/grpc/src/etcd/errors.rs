@@ -72,6 +72,7 @@ pub fn of_state(error: KvError) -> Status {
         }
         KvError::TooManyOperations { .. } => of_txn(TransactionError::TooManyOperations),
         KvError::TooManyBytes { .. } => too_large(),
+        KvError::QuotaExceeded => Status::resource_exhausted(format!("etcdserver: {error}")),
         KvError::EmptyKey => empty_key(),
         KvError::DuplicateKey { .. } => of_txn(TransactionError::DuplicateKey),
         KvError::Propose(ProposeError::Unknown) => leader_failed(),

@@ -14,7 +14,7 @@ use proto::etcdserverpb::{
     RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
 };
 use proto::methods::kv as method;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
 use super::follower_reads::ReadRevision;
@@ -32,12 +32,16 @@ const SMALL_TXN_OPERATIONS_MAX: usize = 64;
 /// How often a physical compaction checks whether the old versions are gone.
 const COMPACTION_PAUSE: Duration = Duration::from_millis(50);
 
-#[rustfmt::skip]
+#[rustfmt::skip]const NEXT_REVISION_WAIT: Duration = Duration::from_secs(2);
+
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.unary(method::Range, policy(Keys, LeaderOrLocal, Never, Normal), range);
-    rpcs.unary(method::Put, policy(Keys, Leader, KeyChanges, Normal), put).with(Special::SmallWrite(is_small_put));
-    rpcs.unary(method::DeleteRange, policy(Keys, Leader, KeyChanges, Normal), delete_range).with(Special::SmallWrite(is_small_delete));
-    rpcs.unary(method::Txn, policy(Keys, Leader, KeyChanges, Normal), txn).with(Special::SmallWrite(is_small_txn));
+    rpcs.unary(method::Put, policy(Keys, Leader, KeyChanges, Normal), put)
+        .with(Special::SmallWrite(is_small_put));
+    rpcs.unary(method::DeleteRange, policy(Keys, Leader, KeyChanges, Normal), delete_range)
+        .with(Special::SmallWrite(is_small_delete));
+    rpcs.unary(method::Txn, policy(Keys, Leader, KeyChanges, Normal), txn)
+        .with(Special::SmallWrite(is_small_txn));
     rpcs.unary(method::Compact, policy(Admin, Leader, Always, Normal), compact);
 }
 
@@ -159,13 +163,20 @@ async fn compact_history(
 ) -> RpcResult<CompactionResponse> {
     let kv = session.kv();
     kv.catch_up().await.map_err(errors::of_state)?;
-    let revision = Revision(u64::try_from(asked.revision).unwrap_or_default());
+    let mut revision = Revision(u64::try_from(asked.revision).unwrap_or_default());
     let (compacted, newest) = (kv.compacted(), kv.revision());
     if revision <= compacted {
         return Err(errors::of_state(KvError::Compacted { asked: revision, compacted }));
     }
     if revision > newest {
         return Err(errors::of_state(KvError::Future { asked: revision, newest }));
+    }
+
+    // The events of the first readable revision keep their previous values, so compacting at a deletion would
+    // free nothing. PD's own records soon make the next revision.
+    if kv.quota().is_exceeded() {
+        revision.0 += 1;
+        let _ = timeout(NEXT_REVISION_WAIT, kv.announced().wait_for(|now| now.revision >= revision)).await;
     }
     session.writer.compact(revision).await.map_err(errors::of_state)?;
     if asked.physical {

@@ -6,6 +6,7 @@ use pd_kv::PD_GROUP;
 use pd_kv::state::{Revision, StateHash};
 use pd_member::MemberId;
 use pd_member::leadership::TransferError;
+use pd_member::pd::Pd;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
@@ -42,13 +43,13 @@ async fn status(call: Call, _: Request<StatusRequest>) -> RpcResult<StatusRespon
     let bytes = pd.kv.off_thread(|kv| kv.bytes_on_disk()).await;
     let bytes = bytes.map_err(|error| Status::unknown(error.to_string()))?;
     let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-    let errors = if raft.leader == 0 { vec![errors::NO_LEADER.to_owned()] } else { Vec::new() };
+    let mut errors = Vec::from_iter((raft.leader == 0).then(|| errors::NO_LEADER.to_owned()));
+    errors.extend(lack_of_space(pd).map(|_| format!("memberID:{} alarm:NOSPACE ", raft.id)));
     Ok(Response::new(StatusResponse {
         header: Some(header(pd, pd.kv.revision())),
         version: ETCD_VERSION.to_owned(),
         db_size: bytes,
-        // The size of free pages is not known, so this includes them.
-        db_size_in_use: bytes,
+        db_size_in_use: signed(pd.kv.quota().used).min(bytes),
         leader: raft.leader,
         raft_index: raft.committed,
         raft_term: raft.term,
@@ -59,21 +60,36 @@ async fn status(call: Call, _: Request<StatusRequest>) -> RpcResult<StatusRespon
     }))
 }
 
-/// Shows whether this member's disk is full. The alarm follows the disk, so nobody can change it.
-async fn alarm(call: Call, request: Request<AlarmRequest>) -> RpcResult<AlarmResponse> {
-    let pd = call.pd();
-    if request.into_inner().action() != AlarmAction::Get {
-        let text = "an alarm cannot be set or cleared: it ends when the member's disk has space again";
-        return Err(Status::failed_precondition(text));
-    }
-    let own = AlarmMember { member_id: pd.members.own().id.0, alarm: AlarmType::Nospace.into() };
-    let alarms = if pd.raft.disk_full() { vec![own] } else { Vec::new() };
-    Ok(Response::new(AlarmResponse { header: Some(header(pd, pd.kv.revision())), alarms }))
+fn lack_of_space(pd: &Pd) -> Option<&'static str> {
+    let of_quota = "the keys and their history exceed the quota; delete keys and compact first";
+    let of_disk = pd.raft.disk_full().then_some("the member's disk is full");
+    of_disk.or_else(|| pd.kv.quota().is_exceeded().then_some(of_quota))
 }
 
-/// Does nothing, because the state uses the space of removed data again.
+/// The alarm follows its cause, so disarming it only confirms that it has ended.
+async fn alarm(call: Call, request: Request<AlarmRequest>) -> RpcResult<AlarmResponse> {
+    let (pd, cause) = (call.pd(), lack_of_space(call.pd()));
+    let own = AlarmMember { member_id: pd.members.own().id.0, alarm: AlarmType::Nospace.into() };
+    match (request.into_inner().action(), cause) {
+        (AlarmAction::Activate, _) => Err(Status::failed_precondition("an alarm cannot be set by hand")),
+        (AlarmAction::Deactivate, Some(cause)) => {
+            Err(Status::failed_precondition(format!("the alarm stays, because {cause}")))
+        }
+        (AlarmAction::Get | AlarmAction::Deactivate, _) => {
+            let alarms = Vec::from_iter(cause.map(|_| own));
+            Ok(Response::new(AlarmResponse { header: Some(header(pd, pd.kv.revision())), alarms }))
+        }
+    }
+}
+
 async fn defragment(call: Call, _: Request<DefragmentRequest>) -> RpcResult<DefragmentResponse> {
     let pd = call.pd();
+    pd.leadership.wait_for_leader().await.ok_or_else(|| errors::no_leader(()))?;
+    if !pd.kv.defragment().await {
+        return Err(Status::resource_exhausted(
+            "cannot copy the keys and their history; check the member's free disk space and its log",
+        ));
+    }
     Ok(Response::new(DefragmentResponse { header: Some(header(pd, pd.kv.revision())) }))
 }
 

@@ -66,6 +66,9 @@ async fn write(
     if let Some(old) = OldEtcd::owning(call, &KeyRange::prefix(path.clone())).await? {
         return old.write(ops).await.map(|_| Response::new(wire::StoreGlobalConfigResponse::default()));
     }
+    if ops.iter().any(|op| matches!(op, Op::Put { .. })) {
+        session.kv().check_quota().map_err(PdError::from)?;
+    }
     match session.etcd.plain_txn(Txn::of(ops)).await {
         Ok(_) => Ok(Response::new(wire::StoreGlobalConfigResponse::default())),
         Err(error) if error.is_callers_mistake() => Err(Status::invalid_argument(error.to_string())),
@@ -169,7 +172,7 @@ async fn watch(
     if let Some(old) = OldEtcd::owning(&call, &range).await? {
         return old.watch(session, range, from, true).await;
     }
-    watches::open(call, session, range, from, true)
+    watches::open(call, range, from, true)
 }
 
 impl CarriesKeys for wire::LoadGlobalConfigResponse {
@@ -179,7 +182,7 @@ impl CarriesKeys for wire::LoadGlobalConfigResponse {
 }
 
 impl WatchMessage for wire::WatchGlobalConfigResponse {
-    fn events(_: &LeaderSession, batch: WatchBatch) -> Option<Self> {
+    fn events(_: u64, batch: WatchBatch) -> Option<Self> {
         let change = |event: Event| match event.kind {
             EventKind::Put => Some(item(EventType::Put, &event.kv, event.kv.value.clone())),
             // Without a previous value there was nothing to delete.
@@ -190,8 +193,8 @@ impl WatchMessage for wire::WatchGlobalConfigResponse {
         (!changes.is_empty()).then_some(Self { changes, revision, header: None })
     }
 
-    fn compacted(session: &LeaderSession, error: &KvError, _: Revision) -> Self {
-        let header = header::with_error(session.cluster_id, ErrorType::DataCompacted, error.to_string());
+    fn compacted(cluster_id: u64, error: &KvError, _: Revision) -> Self {
+        let header = header::with_error(cluster_id, ErrorType::DataCompacted, error.to_string());
         Self { header: Some(header), ..Self::default() }
     }
 }

@@ -62,6 +62,10 @@ async fn switch(State(middleware): State<ServiceMiddleware>, session: Session, b
         json_body::parse(&body).map_err(|malformed| json::bad_request(malformed.text))?;
     let mut switches = Vec::new();
     for (name, value) in asked {
+        if input::plain(&name).ends_with("limiter-config") {
+            let instead = "send each limit to config/rate-limit or config/grpc-rate-limit, which check its route or call";
+            return Err(json::bad_request(format!("{name} is not changed here: {instead}")));
+        }
         if MiddlewareConfig::default().switch(&name).is_none() {
             return Err(json::bad_request(format!("config item {name} not found")));
         }

@@ -165,6 +165,18 @@ async fn write_state(out: &mut Families, pd: &Pd) {
         let help = "Bytes of the replicated state on disk.";
         out.gauge("etcd_mvcc_db_total_size_in_bytes", help, bytes as f64);
     }
+    let quota = pd.kv.quota();
+    out.gauge(
+        "etcd_mvcc_db_total_size_in_use_in_bytes",
+        "Bytes of all keys and their history.",
+        quota.used as f64,
+    );
+    out.gauge(
+        "etcd_server_quota_backend_bytes",
+        "Bytes in use above which other programs cannot write.",
+        quota.limit as f64,
+    );
+
     let Some(cluster_id) = pd.kv.cluster_id() else { return };
     let help = "The ID of the cluster, as a label.";
     let label = format!("cluster{cluster_id}");

@@ -5,6 +5,7 @@
 //! that must read before it writes, such as the end of a lease, excludes the other writes to these keys while
 //! it runs.
 
+mod expiry_clock;
 mod leases;
 mod queue;
 mod queue_calls;
@@ -25,6 +26,7 @@ pub use transaction::{
     TransactionResult,
 };
 
+use self::expiry_clock::ExpiryClock;
 use self::leases::{ENDED_TTL_S, Leases};
 use self::queue_calls::QueueCalls;
 use self::transaction::TransactionStep;
@@ -151,6 +153,9 @@ impl Etcd {
         }
         self.restore_server_id_lease(&txn).await;
         let memory = self.memory.take(txn.bytes()).await;
+        if txn.needs_quota() {
+            self.writer.check_quota()?;
+        }
         self.run_to_completion(|etcd| async move {
             let _memory = memory;
             if let Some(plain) = txn.to_plain() {
@@ -230,6 +235,7 @@ impl Etcd {
         if self.leases.len() >= LEASES_MAX {
             return Err(LeaseError::TooMany);
         }
+        self.writer.check_quota()?;
         let ttl_s = ttl_s.max(TTL_S_MIN);
         self.run_to_completion(|etcd| async move {
             // The end of an earlier lease with this ID would otherwise end the new one, too.
@@ -284,8 +290,9 @@ impl Etcd {
 
     /// Ends the leases that nobody keeps alive. Runs until it is dropped, at the end of the leader term.
     pub async fn expire(self) {
+        let mut clock = ExpiryClock::new(Instant::now());
         loop {
-            let mut due = self.leases.take_due(Instant::now());
+            let mut due = self.leases.take_due(clock.read(Instant::now(), self.writer.may_respond()));
             while !due.is_empty() {
                 let alone = self.writing.write().await;
                 // While this waited, a client may have revoked a lease, and may even have a new one with the

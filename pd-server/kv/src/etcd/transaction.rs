@@ -165,6 +165,17 @@ impl Transaction {
         self.operations().flat_map(of).collect()
     }
 
+    /// A TiDB that cannot refresh its server ID would close all its connections.
+    pub(super) fn needs_quota(&self) -> bool {
+        self.operations().any(|operation| match operation {
+            Operation::Put(put) => {
+                !crate::keys::is_tidb_server_id(&put.key) || put.value.as_ref().is_none_or(|it| it.len() > 1)
+            }
+            Operation::Txn(txn) => txn.needs_quota(),
+            Operation::Delete { .. } | Operation::Range(_) => false,
+        })
+    }
+
     /// The ranges whose keys the transaction may return, in all its branches, and the revisions that it reads
     /// them at.
     pub fn returned(&self) -> Vec<(KeyRange, Option<Revision>)> {

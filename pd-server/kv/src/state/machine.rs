@@ -1,5 +1,7 @@
 //! The state machine. It applies committed entries in order, and each entry as a whole.
 
+mod defragment;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -14,7 +16,7 @@ use tracing::{info, warn};
 use super::command::{CommandResult, StateAction, StateCommand, TimestampBound};
 use super::evaluate::{Unwritten, evaluate};
 use super::generation::Generations;
-use super::layout::{self, MarkRecord};
+use super::layout::{self, MarkRecord, Position};
 use super::model::Revision;
 use super::tables::Tables;
 use super::txn::{Op, Txn};
@@ -82,7 +84,7 @@ impl Machine {
         let (generations, generation) = Generations::open(directory)?;
         let tables = Arc::new(Tables::open(&generations.path(generation), space)?);
         let mark = tables.mark()?;
-        let shared = Arc::new(SharedTables::new(Arc::clone(&tables)));
+        let shared = Arc::new(SharedTables::new(Arc::clone(&tables), Arc::clone(space)));
         shared.learn_cluster().map_err(storage)?;
         let view = StateView::new(Arc::clone(&shared));
         let space = space.clone();
@@ -218,6 +220,7 @@ impl Machine {
         self.unswept_writes += writes.len();
         for write in &writes {
             self.tables.attachments.change(&write.key, write.lease_before, write.version.lease);
+            self.tables.usage.add(&write.key, write.version.encoded_len());
             batch.put(layout::data_key(&write.key, write.at), write.version.encoded().into());
             batch.put(layout::history_key(write.at), write.key.clone());
         }
@@ -285,21 +288,21 @@ impl Machine {
         }
         let mut batch = Batch::default();
         let mut removed = 0;
-        // Position of the last write of each key in this round. The batch already removes all versions before
-        // it.
+        // For each key, the position before which this batch already removes all versions.
         let mut swept = BTreeMap::new();
         for entry in self.tables.history(Revision(0))? {
             let (at, key) = entry?;
             if at.revision >= compacted || removed >= most {
                 break;
             }
-            let from = swept.insert(key.clone(), at).unwrap_or_default();
-            for old in self.tables.versions_between(&key, from, at)? {
-                batch.delete(old?);
+            let is_deletion = self.tables.version(&key, at)?.is_some_and(|version| version.is_deletion());
+            let before = Position { sub: at.sub + u32::from(is_deletion), ..at };
+            let from = swept.insert(key.clone(), before).unwrap_or_default();
+            for old in self.tables.versions_between(&key, from, before)? {
+                let (data_key, bytes) = old?;
+                self.tables.usage.remove(&key, bytes);
+                batch.delete(data_key);
                 removed += 1;
-            }
-            if self.tables.version(&key, at)?.is_some_and(|version| version.is_deletion()) {
-                batch.delete(layout::data_key(&key, at));
             }
             batch.delete(layout::history_key(at));
             removed += 2;
@@ -308,6 +311,27 @@ impl Machine {
             self.tables.write(batch)?;
         } else {
             self.swept_before = compacted;
+        }
+        Ok(())
+    }
+
+    /// The empty place for the next generation.
+    fn next_path(&self) -> io::Result<PathBuf> {
+        self.generations.remove(self.generation + 1)?;
+        Ok(self.generations.path(self.generation + 1))
+    }
+
+    /// Continues in tables that are synced at [`Self::next_path`]. The caller must publish them.
+    fn next_generation(&mut self, tables: Tables) -> io::Result<()> {
+        let next = self.generation + 1;
+        // A full disk must not end the process here either.
+        self.space.write(&self.generations.path(next), || self.generations.set_current(next))?;
+        let former = std::mem::replace(&mut self.generation, next);
+        self.tables = Arc::new(tables);
+
+        // Readers may still have the old map open. Its files can be removed nevertheless.
+        if let Err(error) = self.generations.remove(former) {
+            warn!(%error, former, "the old state was not removed; the next start removes it");
         }
         Ok(())
     }
@@ -350,6 +374,7 @@ impl StateMachine for Machine {
             self.flush()?;
         }
         self.sweep().map_err(storage)?;
+        self.defragment_if_asked()?;
         Ok(outcomes)
     }
 
@@ -365,13 +390,7 @@ impl StateMachine for Machine {
     }
 
     fn install(&mut self, mark: Mark, file: &mut dyn io::Read) -> io::Result<()> {
-        let next = self.generation + 1;
-        self.generations.remove(next)?;
-        let tables = snapshot::install(&self.generations.path(next), &mark, file, &self.space)?;
-        // A full disk must not end the process here either.
-        self.space.write(&self.generations.path(next), || self.generations.set_current(next))?;
-        let former = std::mem::replace(&mut self.generation, next);
-        self.tables = Arc::new(tables);
+        self.next_generation(snapshot::install(&self.next_path()?, &mark, file, &self.space)?)?;
         self.swept_before = Revision(0);
         self.mark = mark;
         self.mark_pending = false;
@@ -381,10 +400,6 @@ impl StateMachine for Machine {
         self.shared.notify_config_changed();
         self.shared.announce(self.mark.index);
         info!(index = self.mark.index, revision = self.tables.revision().0, "snapshot installed");
-        // Readers may still have the old map open. Its files can be removed nevertheless.
-        if let Err(error) = self.generations.remove(former) {
-            warn!(%error, former, "the old state was not removed; the next start removes it");
-        }
         Ok(())
     }
 }

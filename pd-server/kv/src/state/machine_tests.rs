@@ -71,6 +71,13 @@ fn check_derived(view: &StateView, former: Option<&StateView>) {
 }
 
 fn image(machine: &Machine, view: &StateView) -> Image {
+    let counted = crate::state::usage::Usage::default();
+    let versions = machine.tables.all_versions().unwrap().map(Result::unwrap);
+    for (key, _, value) in versions.filter(|(_, at, _)| at.revision <= view.revision()) {
+        counted.add(&key, value.len());
+    }
+    assert_eq!(machine.tables.usage.total(), counted.total());
+
     let (compacted, newest) = (view.compacted(), view.revision());
     let all = KeyRange { start: Bytes::new(), end: None };
     let states: Vec<Vec<KeyValue>> = (compacted.0..=newest.0)

@@ -23,6 +23,7 @@ mod snapshot;
 mod staged;
 mod tables;
 mod txn;
+mod usage;
 mod view;
 mod watchers;
 mod wire;
@@ -47,6 +48,7 @@ use tokio::time::timeout;
 pub use txn::{
     Compare, Op, OpResult, Relation, TXN_BYTES_MAX, TXN_OPERATIONS_MAX, Target, Txn, TxnResult, in_parts,
 };
+pub use usage::Quota;
 pub use view::{Announced, Phase, StateView, Watch};
 pub use watchers::WatchPosition;
 pub use writer::{Writer, run_to_completion};
@@ -71,6 +73,7 @@ const CATCH_UP_MAX: Duration = raft_core::STALL_LIMIT;
 pub struct Kv {
     view: StateView,
     raft: raft_core::Handle,
+    quota_bytes: u64,
     times: Arc<Times>,
     display_reads: Arc<Semaphore>,
 }
@@ -120,6 +123,9 @@ pub enum KvError {
     EmptyKey,
     #[error("duplicate key {} in a transaction", user_data(&String::from_utf8_lossy(key)))]
     DuplicateKey { key: Bytes },
+    /// The text is etcd's.
+    #[error("mvcc: database space exceeded")]
+    QuotaExceeded,
     /// The files of the state cannot be read, or contain invalid data.
     #[error("state on disk: {0}")]
     Storage(String),
@@ -150,6 +156,7 @@ impl KvError {
             | Self::Behind
             | Self::Compacted { .. }
             | Self::Future { .. }
+            | Self::QuotaExceeded
             | Self::Storage(_) => false,
         }
     }
@@ -164,8 +171,28 @@ impl Deref for Kv {
 }
 
 impl Kv {
-    pub fn new(view: StateView, raft: raft_core::Handle) -> Self {
-        Self { view, raft, times: Arc::default(), display_reads: Arc::new(Semaphore::new(DISPLAY_READS_MAX)) }
+    pub fn new(view: StateView, raft: raft_core::Handle, quota_bytes: u64) -> Self {
+        Self {
+            view,
+            raft,
+            quota_bytes,
+            times: Arc::default(),
+            display_reads: Arc::new(Semaphore::new(DISPLAY_READS_MAX)),
+        }
+    }
+
+    pub fn quota(&self) -> Quota {
+        self.quota_of(self.quota_bytes)
+    }
+
+    /// Call it before another program adds data. Deletions and PD's own records are exempt.
+    pub fn check_quota(&self) -> Result<(), KvError> {
+        if self.quota().is_exceeded() { Err(KvError::QuotaExceeded) } else { Ok(()) }
+    }
+
+    /// Whether this member holds the leader's lease, and may therefore respond to clients.
+    pub(crate) fn may_respond(&self) -> bool {
+        self.raft.lease(PD_GROUP).is_some_and(|lease| lease.check(raft_core::BootTime::now()).is_some())
     }
 
     /// Waits until this leader has applied every entry that a follower can have applied by now (rule 1, item

@@ -53,10 +53,13 @@ struct SnapshotEntry {
 }
 
 /// Starts a snapshot of the current state.
-pub(super) fn writer(tables: &Tables, mark: Mark) -> io::Result<SnapshotWriter> {
+pub(super) fn writer(tables: &Arc<Tables>, mark: Mark) -> io::Result<SnapshotWriter> {
     let (revision, compacted) = (tables.revision(), tables.compacted());
     let versions = tables.all_versions().map_err(io::Error::other)?;
+    let tables = Arc::clone(tables);
     Ok(Box::new(move |out| {
+        // The iterator needs its map, which a defragmentation may replace meanwhile.
+        let _open = tables;
         let mut out = io::BufWriter::new(out);
         let header = SnapshotHeader { format: FORMAT, revision: revision.0, compacted: compacted.0 };
         out.write_all(&header.encode_length_delimited_to_vec())?;
@@ -120,7 +123,7 @@ pub(super) fn install(
     batch.put(layout::MARK, record.encode_to_vec().into());
     tables.write(batch)?;
     tables.publish(Revision(header.revision), Revision(header.compacted));
-    tables.find_attachments().map_err(io::Error::other)?;
+    tables.take_stock().map_err(io::Error::other)?;
     tables.sync()?;
     Ok(tables)
 }

@@ -17,6 +17,7 @@ use super::cache::{Cache, OVERHEAD_BYTES};
 use super::cached_ranges::RangeKeys;
 use super::layout::{self, KeyVersion, MarkRecord, Position, Presence};
 use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
+use super::usage::Usage;
 
 /// Memory for cached pages of the map. It is several times as large as the whole state of PD.
 const CACHE_BYTES: usize = 128 << 20;
@@ -34,6 +35,7 @@ pub(super) struct Tables {
     bound_term: AtomicU64,
     pub(super) attachments: Attachments,
     pub(super) cache: Cache,
+    pub(super) usage: Usage,
 }
 
 /// A key that existed at a revision, with its version from that time. Neither is decoded yet, because
@@ -61,9 +63,21 @@ impl From<io::Error> for KvError {
 impl Tables {
     pub(super) fn open(path: &Path, space: &Arc<Space>) -> io::Result<Self> {
         let named = |e: io::Error| io::Error::new(e.kind(), format!("state in {}: {e}", path.display()));
-        let map = Map::open(path, CACHE_BYTES, Check::AtOpen, space).map_err(named)?;
+        Map::open(path, CACHE_BYTES, Check::AtOpen, space).and_then(Self::of_map).map_err(named)
+    }
+
+    /// Makes a durable copy without free pages. It fails on a full disk, because waiting would keep that full.
+    pub(super) fn copy_to(&self, path: &Path, space: &Arc<Space>) -> io::Result<Self> {
+        let copy = Self::open(path, &Space::for_a_copy(space.cipher()))?.map;
+        self.map.copy_into(&copy)?;
+        copy.sync()?;
+        drop(copy);
+        Ok(Self { bound_term: self.bound_term().into(), ..Self::open(path, space)? })
+    }
+
+    fn of_map(map: Map) -> io::Result<Self> {
         let number = |name: &[u8]| -> io::Result<u64> {
-            let Some(value) = map.get(name).map_err(named)? else { return Ok(0) };
+            let Some(value) = map.get(name)? else { return Ok(0) };
             crate::keys::decode_be(&value).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
         };
         let (revision, compacted) = (number(layout::REVISION)?, number(layout::COMPACTED)?);
@@ -74,14 +88,20 @@ impl Tables {
             bound_term: 0.into(),
             attachments: Attachments::default(),
             cache: Cache::new(Revision(revision)),
+            usage: Usage::default(),
         };
-        tables.find_attachments().map_err(io::Error::other)?;
+        tables.take_stock().map_err(io::Error::other)?;
         Ok(tables)
     }
 
-    /// Reads which keys are attached to leases. Call it once the newest revision is published. From then on,
-    /// each write updates them.
-    pub(super) fn find_attachments(&self) -> Result<(), KvError> {
+    /// Counts the bytes in use, and reads which keys are attached to leases. Call it once the newest revision
+    /// is published. From then on, each write updates both.
+    pub(super) fn take_stock(&self) -> Result<(), KvError> {
+        for version in self.all_versions()? {
+            let (key, _, value) = version?;
+            self.usage.add(&key, value.len());
+        }
+
         let all = KeyRange { start: Bytes::new(), end: None };
         self.visit(&all, self.revision(), |found| {
             let presence = Presence::decode(found.0.value()).map_err(|_| broken("a value"))?;
@@ -130,8 +150,8 @@ impl Tables {
         self.map.sync()
     }
 
-    pub(super) fn bytes_on_disk(&self) -> Result<u64, KvError> {
-        Ok(self.map.bytes_on_disk()?)
+    pub(super) fn bytes_on_disk(&self) -> io::Result<u64> {
+        self.map.bytes_on_disk()
     }
 
     /// The newest version of a key before the revision of a write. Earlier writes of the same transaction do
@@ -313,15 +333,15 @@ impl Tables {
         }))
     }
 
-    /// The data keys of a key's versions from `from` (inclusive) to `before` (exclusive).
+    /// The data keys and sizes of a key's versions from `from` (inclusive) to `before` (exclusive).
     pub(super) fn versions_between(
         &self,
         key: &Bytes,
         from: Position,
         before: Position,
-    ) -> Result<impl Iterator<Item = io::Result<Vec<u8>>> + use<>, KvError> {
+    ) -> Result<impl Iterator<Item = io::Result<(Vec<u8>, usize)>> + use<>, KvError> {
         let range = self.map.view()?.range(&layout::data_key(key, from), &layout::data_key(key, before))?;
-        Ok(range.map(|entry| entry.map(|entry| entry.key().to_vec())))
+        Ok(range.map(|entry| entry.map(|entry| (entry.key().to_vec(), entry.value().len()))))
     }
 }
 

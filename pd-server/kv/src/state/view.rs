@@ -7,14 +7,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use api::HandedBack;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use disk::Space;
+use parking_lot::Mutex;
 use pd_limits::REVISION_BYTES_MAX;
 use raft_core::{Durations, Tally};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use super::hash::{self, StateHash};
 use super::history::{HistoryQuery, check_history};
 use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 use super::tables::Tables;
+use super::usage::Quota;
 use super::watchers::{Registration, WatchPosition, Watchers};
 use super::{KvError, WATCH_BYTES_MAX, WatchBatch, off_thread};
 use crate::keys;
@@ -34,6 +37,9 @@ pub(super) struct SharedTables {
     /// Set by the machine.
     phase: watch::Sender<Phase>,
     pub(super) flushes: Durations,
+    space: Arc<Space>,
+    /// The callers that wait in [`StateView::defragment`].
+    pub(super) defragmentations: Mutex<Vec<oneshot::Sender<bool>>>,
 }
 
 /// How far a switch from or to tikv/pd has come. The module `migration` of pd-member describes the steps.
@@ -75,7 +81,7 @@ pub struct Watch {
 }
 
 impl SharedTables {
-    pub(super) fn new(tables: Arc<Tables>) -> Self {
+    pub(super) fn new(tables: Arc<Tables>, space: Arc<Space>) -> Self {
         let shared = Self {
             tables: ArcSwap::new(tables),
             watchers: Arc::default(),
@@ -85,6 +91,8 @@ impl SharedTables {
             cluster_id: AtomicU64::new(0),
             phase: watch::Sender::default(),
             flushes: Durations::default(),
+            space,
+            defragmentations: Mutex::default(),
         };
         shared.announce(0);
         shared
@@ -95,6 +103,11 @@ impl SharedTables {
         let last = tables.revision();
         let former = self.tables.swap(tables);
         self.watchers.wake_all(former.revision().next(), last);
+    }
+
+    /// Replaces the tables by others with the same content.
+    pub(super) fn replace_by_copy(&self, tables: Arc<Tables>) {
+        self.tables.store(tables);
     }
 
     /// Wakes the watches on these keys. Call it after the revision is published.
@@ -323,7 +336,25 @@ impl StateView {
 
     /// Size of the state's file on this member, in bytes.
     pub fn bytes_on_disk(&self) -> Result<u64, KvError> {
-        self.shared.tables.load().bytes_on_disk()
+        Ok(self.shared.tables.load().bytes_on_disk()?)
+    }
+
+    pub(super) fn quota_of(&self, configured: u64) -> Quota {
+        Quota::new(self.shared.tables.load().usage.total(), configured, self.shared.space.free().bytes)
+    }
+
+    /// The prefix whose keys and history take a large part of the bytes, with their number.
+    pub fn largest_prefix(&self) -> Option<(Vec<u8>, u64)> {
+        self.shared.tables.load().usage.largest_prefix()
+    }
+
+    /// Shrinks this member's file if it is mostly free. Returns false if the disk cannot take the copy.
+    /// It happens between two entries, so it needs a leader.
+    pub async fn defragment(&self) -> bool {
+        let (caller, done) = oneshot::channel();
+        self.shared.defragmentations.lock().retain(|earlier| !earlier.is_closed());
+        self.shared.defragmentations.lock().push(caller);
+        done.await.unwrap_or(false)
     }
 
     /// Watches a range, from a revision on (inclusive), or from the next write on. A revision in the future

@@ -17,7 +17,7 @@ const URGENT_PAUSE_MAX: Duration = Duration::from_secs(40);
 /// A duty that has not asked for its transfer for this long no longer wants it.
 const WANTED_WITHIN: Duration = Duration::from_secs(15);
 
-/// The failures in a row of the transfers with one motive.
+/// The failures in a row of the transfers with one motive and target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedTransfers {
     pub count: u32,
@@ -48,9 +48,15 @@ impl BackOff {
 }
 
 impl Membership {
-    /// Tries a transfer unless one with this motive has just failed. Returns whether it has succeeded.
+    /// Tries a transfer unless the same one has just failed. Returns whether it has succeeded.
     pub(crate) async fn transfer_for(&self, motive: TransferMotive, to: Option<MemberId>) -> bool {
-        if self.availability.back_offs.lock().get_mut(&motive).is_some_and(|it| !it.allows(Instant::now())) {
+        if self
+            .availability
+            .back_offs
+            .lock()
+            .get_mut(&(motive, to))
+            .is_some_and(|it| !it.allows(Instant::now()))
+        {
             return false;
         }
         let name = to.and_then(|to| self.members.get(to)).map(|member| member.name);
@@ -62,10 +68,11 @@ impl Membership {
         let attempt = tokio::spawn(async move {
             let result = membership.transfer(to).await;
             let mut back_offs = membership.availability.back_offs.lock();
-            let earlier = back_offs.remove(&motive);
+            let earlier = back_offs.remove(&(motive, to));
             if let Err(TransferError::NotTaken(reason)) = &result {
                 warn!(to = name, reason, "leadership was not transferred; trying again later");
-                back_offs.insert(motive, BackOff::after(earlier, motive, reason.clone(), Instant::now()));
+                back_offs
+                    .insert((motive, to), BackOff::after(earlier, motive, reason.clone(), Instant::now()));
             }
             result.is_ok()
         });

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use pd_kv::term::Term;
 use proto::memberpb::TransferMotive;
 use tokio::time::sleep;
 
 use super::cause::{Finding, millis};
+use super::probation;
 use crate::membership::policy;
 use crate::{MemberId, Membership};
 
@@ -19,7 +21,12 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Membership {
     /// A duty of the leader. Runs until it is dropped.
-    pub(crate) async fn leave_slow_link(&self) {
+    pub(crate) async fn leave_slow_link(&self, term: Term) {
+        // The central members may be those that clients have just been unable to reach.
+        if self.cause_of_election(term).await.and_then(|cause| cause.probation) == Some(probation::LONGEST) {
+            sleep(probation::LONGEST).await;
+        }
+
         let mut was_slow = false;
         loop {
             sleep(LOOK_INTERVAL).await;

@@ -34,7 +34,7 @@ pub(crate) struct Availability {
     started: Instant,
     callers: callers::Callers,
     seekers: Mutex<cut_off::Seekers>,
-    back_offs: Mutex<BTreeMap<TransferMotive, back_off::BackOff>>,
+    back_offs: Mutex<BTreeMap<(TransferMotive, Option<crate::MemberId>), back_off::BackOff>>,
     /// The cause of the last election that this member has won.
     election: watch::Sender<Option<(Term, Cause)>>,
 }

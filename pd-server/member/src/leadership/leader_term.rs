@@ -164,7 +164,7 @@ impl LeaderTerm {
         let keys = Keys::new(cluster_id);
         let bound = self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await?;
         self.seed(keys::resource_group_settings(None, DEFAULT_GROUP), default_resource_group()).await?;
-        let controller = Bytes::from_static(CONTROLLER.as_bytes());
+        let controller = self.leadership.first_controller.clone().unwrap_or_else(|| CONTROLLER.into());
         self.seed(Bytes::from_static(keys::RESOURCE_GROUP_CONTROLLER), controller).await?;
         let created_at = self.clock.now_ns() / 1_000_000_000;
         self.seed(keys.keyspace_meta(DEFAULT_KEYSPACE_ID), default_keyspace(created_at)).await?;

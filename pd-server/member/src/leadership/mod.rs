@@ -13,6 +13,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -112,6 +113,8 @@ pub struct Leadership {
     members: Members,
     /// The source of the cluster's data for the first leader.
     origin: Origin,
+    /// The first leader writes this instead of the default settings of resource control.
+    first_controller: Option<Bytes>,
     /// Revisions of the time in which this member led, with the time of each. They survive a change of the
     /// leader, because otherwise no history would ever be old enough if leaders change often.
     past: Arc<Mutex<VecDeque<(Instant, Revision)>>>,
@@ -130,9 +133,23 @@ impl Leadership {
         announced: watch::Receiver<Announced>,
         members: Members,
         origin: Origin,
+        first_controller: Option<String>,
     ) -> Self {
+        let first_controller = first_controller.map(Bytes::from);
         let (state, past, predecessor, motive) = Default::default();
-        Self { state, status, announced, lease, raft, members, origin, past, predecessor, motive }
+        Self {
+            state,
+            status,
+            announced,
+            lease,
+            raft,
+            members,
+            origin,
+            first_controller,
+            past,
+            predecessor,
+            motive,
+        }
     }
 
     pub(crate) fn origin(&self) -> &Origin {
@@ -235,6 +252,15 @@ impl Leadership {
         async move {
             // An error means that the process stops.
             let _ = changes.wait_for(|state| !state.leading || state.term != term).await;
+        }
+    }
+
+    /// Resolves when this member knows a leader of a later term than the present one.
+    pub fn superseded(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (mut changes, term) = (self.subscribe(), self.term());
+        async move {
+            // An error means that the process stops.
+            let _ = changes.wait_for(|state| state.term > term && state.leader.is_some()).await;
         }
     }
 

@@ -26,7 +26,7 @@ impl Membership {
                 explained,
                 clients,
                 self.follow_priorities(term),
-                self.leave_slow_link(),
+                self.leave_slow_link(term),
                 self.check_urls(),
                 self.search_second_group(),
                 self.look_after(term)

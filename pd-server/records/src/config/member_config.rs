@@ -32,7 +32,8 @@ sections! {
         enable_local_tso: bool = false, NotYet, "allocate timestamps per data centre (removed from tikv/pd)";
         metric: Metric = Metric::default(), Section, "metrics that are pushed";
         labels: Value = json!({}), NotYet, "labels of the member";
-        quota_backend_bytes: ReadableSize = ReadableSize(8 << 30), NotYet, "size limit of etcd's database";
+        quota_backend_bytes: ReadableSize = ReadableSize(8 << 30), AtStart,
+            "size of all keys and their history above which other programs cannot write; a small disk lowers it";
         auto_compaction_mode: String = "periodic".into(), NotYet, "how etcd compacts old revisions", range: "periodic|revision";
         auto_compaction_retention_v2: String = "1h".into(), NotYet,
             "how much history etcd keeps when it compacts", path: "auto-compaction-retention".into();
@@ -144,25 +145,25 @@ sections! {
 
     /// Resource control of clients.
     Controller {
-        degraded_mode_wait_duration: ReadableDuration = seconds(0), NotYet,
+        degraded_mode_wait_duration: ReadableDuration = seconds(0), AtStart,
             "how long clients wait for tokens before they continue in degraded mode";
-        ltb_max_wait_duration: ReadableDuration = seconds(30), NotYet, "maximum time that a request waits for tokens";
-        ltb_token_rpc_max_delay: ReadableDuration = seconds(1), NotYet, "maximum delay of a token request";
+        ltb_max_wait_duration: ReadableDuration = seconds(30), AtStart, "maximum time that a request waits for tokens";
+        ltb_token_rpc_max_delay: ReadableDuration = seconds(1), AtStart, "maximum delay of a token request";
         request_unit: RequestUnit = RequestUnit::default(), Section, "what requests cost";
-        enable_controller_trace_log: Flag = Flag(false), NotYet, "enable trace logging in clients";
-        push_metrics_address: String = String::new(), NotYet, "address to which clients push their metrics";
-        push_metrics_interval: ReadableDuration = seconds(0), NotYet, "interval at which clients push metrics";
+        enable_controller_trace_log: Flag = Flag(false), AtStart, "enable trace logging in clients";
+        push_metrics_address: String = String::new(), AtStart, "address to which clients push their metrics";
+        push_metrics_interval: ReadableDuration = seconds(0), AtStart, "interval at which clients push metrics";
     }
 
     /// What requests cost.
     RequestUnit {
-        read_base_cost: f64 = 0.125, NotYet, "request units per read";
-        read_per_batch_base_cost: f64 = 0.5, NotYet, "request units per batch of reads";
-        read_cost_per_byte: f64 = 0.0000152587890625, NotYet, "request units per byte read";
-        write_base_cost: f64 = 1.0, NotYet, "request units per write";
-        write_per_batch_base_cost: f64 = 1.0, NotYet, "request units per batch of writes";
-        write_cost_per_byte: f64 = 0.0009765625, NotYet, "request units per byte written";
-        read_cpu_ms_cost: f64 = 0.3333333333333333, NotYet, "request units per millisecond of CPU time";
+        read_base_cost: f64 = 0.125, AtStart, "request units per read";
+        read_per_batch_base_cost: f64 = 0.5, AtStart, "request units per batch of reads";
+        read_cost_per_byte: f64 = 0.0000152587890625, AtStart, "request units per byte read";
+        write_base_cost: f64 = 1.0, AtStart, "request units per write";
+        write_per_batch_base_cost: f64 = 1.0, AtStart, "request units per batch of writes";
+        write_cost_per_byte: f64 = 0.0009765625, AtStart, "request units per byte written";
+        read_cpu_ms_cost: f64 = 0.3333333333333333, AtStart, "request units per millisecond of CPU time";
     }
 }
 

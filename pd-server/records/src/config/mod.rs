@@ -160,6 +160,20 @@ pub struct DashboardConfig {
 pub struct ConfigError(String);
 
 impl Config {
+    /// `quota-backend-bytes`. As in tikv/pd, 0 stands for the default.
+    pub fn quota_bytes(&self) -> u64 {
+        match self.own.quota_backend_bytes.0 {
+            0 => MemberConfig::default().quota_backend_bytes.0,
+            bytes => bytes,
+        }
+    }
+
+    /// The first record of the clients' resource control, unless the file leaves it at its defaults.
+    pub fn first_controller(&self) -> Option<String> {
+        let record = |own: &MemberConfig| serde_json::to_string(&own.controller).ok();
+        record(&self.own).filter(|own| Some(own) != record(&MemberConfig::default()).as_ref())
+    }
+
     /// Combines the flags, the file that they name, and the defaults, and checks the result.
     pub fn load(flags: &Flags) -> Result<Self, ConfigError> {
         let file = flags.config.as_deref().map(File::read).transpose()?.unwrap_or_default();

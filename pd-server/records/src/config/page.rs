@@ -46,7 +46,8 @@ const OWN: &str = "
 
 Each member reads these settings when it starts. Only `log.level` can be changed at runtime, and that change lasts until the member stops.
 
-The `controller` settings are an exception, because they apply to the whole group. Change them with
+The `controller` settings are an exception, because they apply to the whole group. As in tikv/pd, the file counts only at the
+first start of the group, so change them later with
 `pd-ctl resource-manager config controller set <setting> <value>`. Those outside `request-unit` can also be changed with
 `POST /pd/api/v1/config`.
 ";
@@ -93,10 +94,8 @@ fn row(setting: &Setting) -> String {
         kind => kind.name().to_owned(),
     };
     let effect = match setting.effect {
+        SettingEffect::AtStart if setting.name.starts_with("controller.") => "immediate",
         SettingEffect::AtStart => "at startup",
-        SettingEffect::NotYet if setting.name.starts_with("controller.") => {
-            "immediate if set at runtime; none in the file"
-        }
         SettingEffect::NotYet => "none",
         SettingEffect::Unneeded => "none (not needed)",
         SettingEffect::AtOnce => "immediate",

@@ -107,7 +107,11 @@ impl Keyspace {
             };
         }
         // The setting is fixed, because the safe points belong to the garbage collector that has set them.
-        if self.collects_own_garbage() != before.collects_own_garbage() {
+        let has_old_word =
+            |of: &Self| of.config.get(GC_MANAGEMENT).is_some_and(|by| by == GC_BY_ITSELF_IN_V8);
+        if self.collects_own_garbage() != before.collects_own_garbage()
+            || has_old_word(self) && !has_old_word(&before)
+        {
             return Err(KeyspaceError::Fixed(GC_MANAGEMENT));
         }
         if self.config.get(REGION_BOUNDS) != before.config.get(REGION_BOUNDS) {
@@ -264,9 +268,10 @@ mod tests {
             own.configure(&changes(&[(GC_MANAGEMENT, None)]), &none),
             Err(KeyspaceError::Fixed(GC_MANAGEMENT))
         );
-        let mut shared = keyspace(&[]);
-        let by_itself = changes(&[(GC_MANAGEMENT, Some(GC_BY_ITSELF))]);
-        assert_eq!(shared.configure(&by_itself, &none), Err(KeyspaceError::Fixed(GC_MANAGEMENT)));
+        for word in [GC_BY_ITSELF, GC_BY_ITSELF_IN_V8] {
+            let by_itself = changes(&[(GC_MANAGEMENT, Some(word))]);
+            assert_eq!(keyspace(&[]).configure(&by_itself, &none), Err(KeyspaceError::Fixed(GC_MANAGEMENT)));
+        }
         let mut archived = Keyspace { state: Archived, ..keyspace(&[]) };
         assert_eq!(archived.configure(&none, &none), Err(KeyspaceError::Frozen(Archived)));
     }

@@ -67,7 +67,7 @@ fn is_unknown(word: &str) -> bool {
 }
 
 /// Health statuses that together have all codes.
-fn statuses() -> [Health; 13] {
+fn statuses() -> [Health; 15] {
     let address = "10.0.0.1:2379".to_owned();
     let cluster = ClusterPart {
         health: ClusterHealth { learning: true, findings: findings(), ..ClusterHealth::default() },
@@ -178,7 +178,11 @@ fn statuses() -> [Health; 13] {
         standing_safe_point: Some(1),
         ..leader()
     };
+    let filled =
+        |used| MemberPart { quota: pd_kv::state::Quota { used, limit: 10, is_lowered: false }, ..leader() };
     [
+        health_status(None, &filled(6)),
+        health_status(None, &filled(11)),
         health_status(Some(&stopped), &held(0)),
         health_status(Some(&stopped), &held(99)),
         health_status(Some(&cluster), &one_of_two),

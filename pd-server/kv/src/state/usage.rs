@@ -1,0 +1,108 @@
+//! Counts the bytes of all stored versions for the quota. The size of the file would not do, because it
+//! includes free pages.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+/// What a version takes besides its key and value: two positions, checksums and the map's own index.
+const VERSION_BYTES: usize = 64;
+/// Further prefixes count only in the total.
+const PREFIXES_MAX: usize = 1_024;
+const PREFIX_BYTES_MAX: usize = 64;
+/// Pages may be half empty, so the file can take this many times the counted bytes.
+pub(super) const FILE_FACTOR: u64 = 2;
+/// While a member installs a snapshot, its disk holds two files of the state, the snapshot and the log.
+const DISK_FACTOR: u64 = 2 * FILE_FACTOR + 2;
+/// A lack of disk space does not lower the quota below this, because the keys would not be its cause.
+const DISK_QUOTA_MIN: u64 = 16 << 20;
+
+/// How much of its quota the state uses, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Quota {
+    pub used: u64,
+    pub limit: u64,
+    /// The disk could not hold the configured limit.
+    pub is_lowered: bool,
+}
+
+impl Quota {
+    pub(super) fn new(used: u64, configured: u64, free: u64) -> Self {
+        let of_disk = (free.saturating_add(FILE_FACTOR * used) / DISK_FACTOR).max(DISK_QUOTA_MIN);
+        Self { used, limit: configured.min(of_disk), is_lowered: of_disk < configured }
+    }
+
+    pub fn is_exceeded(self) -> bool {
+        self.used > self.limit
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Usage(Mutex<UsedBytes>);
+
+#[derive(Default)]
+struct UsedBytes {
+    total: u64,
+    by_prefix: BTreeMap<Vec<u8>, u64>,
+}
+
+impl Usage {
+    pub fn add(&self, key: &[u8], value_bytes: usize) {
+        let (mut used, bytes) = (self.0.lock(), bytes_of(key, value_bytes));
+        used.total += bytes;
+        for prefix in prefixes(key) {
+            if let Some(known) = used.by_prefix.get_mut(prefix) {
+                *known += bytes;
+            } else if used.by_prefix.len() < PREFIXES_MAX {
+                used.by_prefix.insert(prefix.to_vec(), bytes);
+            }
+        }
+    }
+
+    pub fn remove(&self, key: &[u8], value_bytes: usize) {
+        let (mut used, bytes) = (self.0.lock(), bytes_of(key, value_bytes));
+        used.total = used.total.saturating_sub(bytes);
+        for prefix in prefixes(key) {
+            match used.by_prefix.get_mut(prefix) {
+                Some(known) if *known > bytes => *known -= bytes,
+                Some(_) | None => drop(used.by_prefix.remove(prefix)),
+            }
+        }
+    }
+
+    pub fn total(&self) -> u64 {
+        self.0.lock().total
+    }
+
+    /// The longest prefix that has at least a third of all bytes.
+    pub fn largest_prefix(&self) -> Option<(Vec<u8>, u64)> {
+        let used = self.0.lock();
+        let large = used.by_prefix.iter().filter(|(_, bytes)| **bytes >= used.total / 3);
+        large.max_by_key(|(name, _)| name.len()).map(|(name, bytes)| (name.clone(), *bytes))
+    }
+}
+
+/// The history has the key once more.
+fn bytes_of(key: &[u8], value_bytes: usize) -> u64 {
+    (2 * key.len() + value_bytes + VERSION_BYTES) as u64
+}
+
+/// The first two directories of a key, such as `/tidb/` and `/tidb/cdc/`.
+fn prefixes(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let slashes = (1..key.len().min(PREFIX_BYTES_MAX)).filter(|at| key[*at] == b'/');
+    slashes.take(2).map(|last| &key[..=last])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_runaway_writer_leaves_most_of_any_disk_free() {
+        for disk_mib in [200, 1_000, 20_000, 1_000_000] {
+            let quota = |mib: u64| Quota::new(mib << 20, 8 << 30, (disk_mib - FILE_FACTOR * mib) << 20);
+            let stopped_at = (0..disk_mib).find(|mib| quota(*mib).is_exceeded());
+            assert_eq!(stopped_at, Some((disk_mib / 6).min(8 << 10) + 1));
+        }
+    }
+}

@@ -17,7 +17,8 @@ const LIMIT_MIN: Duration = Duration::from_secs(1);
 const LIMIT_MAX: Duration = Duration::from_secs(5);
 /// A leader stays in office during a stall of this length. Cloud volumes often stall for up to 3 s.
 pub const STALL_LIMIT: Duration = Duration::from_secs(4);
-/// A faster write ends a row of slow ones, and so does twice this time with nothing to write or apply.
+/// A faster write ends a row of slow ones. A single one is also forgotten after twice this time with nothing
+/// to write or apply.
 const SLOW_WRITE: Duration = Duration::from_millis(250);
 
 /// Why a member is stalled.
@@ -107,7 +108,7 @@ impl StallDetector {
         } else {
             self.without_write = self.without_write.saturating_add(self.tick);
         }
-        if self.without_write >= 2 * SLOW_WRITE {
+        if self.without_write >= 2 * SLOW_WRITE && self.usual_write() < SLOW_WRITE {
             self.slow_writes = Duration::ZERO;
         }
         self.publish();
@@ -246,7 +247,9 @@ mod tests {
         };
         assert_eq!([turn(), turn(), turn()], [(true, false), (true, false), (true, true)]);
         assert!(!detector.keeps_up(), "the reported delay must explain the resignation");
-        assert_eq!(after(50, &mut detector), (false, false));
+        assert_eq!(after(50, &mut detector), (true, true), "a pause does not show that the disk is faster");
+        detector.written();
+        assert_eq!(after(1, &mut detector), (false, false));
     }
 
     #[test]

@@ -17,11 +17,12 @@ pub(super) struct Candidacy {
 }
 
 impl Candidacy {
-    /// Whether the election timer of a candidate that nobody has rejected stands still.
-    pub fn waits(&mut self, term: u64, now: BootTime) -> bool {
+    /// Whether the election timer of a candidate that nobody has rejected stands still. The voters may
+    /// have to finish one write before that of their vote, each as slow as `own_write`.
+    pub fn waits(&mut self, term: u64, own_write: Duration, now: BootTime) -> bool {
         if self.began.0 != term {
             self.began = (term, now);
         }
-        now < self.began.1 + STEP.saturating_mul(self.unanswered).min(STALL_LIMIT)
+        now < self.began.1 + STEP.saturating_mul(self.unanswered).max(2 * own_write).min(STALL_LIMIT)
     }
 }

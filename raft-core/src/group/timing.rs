@@ -87,7 +87,7 @@ impl Group {
         let is_unanswered = self.lease.is_some()
             && raft.state == StateRole::Candidate
             && raft.prs().votes().values().all(|is_granted| *is_granted);
-        if is_unanswered && self.candidacy.waits(raft.term, env.now) {
+        if is_unanswered && self.candidacy.waits(raft.term, env.stalls.usual_write(), env.now) {
             return false;
         }
 

@@ -341,7 +341,8 @@ impl Leadership {
     ) -> Result<MemberId, TransferError> {
         let mut last = "no response".to_owned();
         let mut tried = false;
-        let handed = timeout_at(Instant::now() + limit + self.timing().slack(), async {
+        // Both the preparation and the election wait for slow links and disks.
+        let handed = timeout_at(Instant::now() + limit + 2 * self.timing().slack(), async {
             loop {
                 let next = next_step(&self.status.borrow(), to, tried);
                 let next = next.map_err(|error| self.in_names(error))?;

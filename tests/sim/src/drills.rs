@@ -263,7 +263,7 @@ impl Drill {
             }
             Self::SickLink => {
                 for step in 1..=20 {
-                    set_distance(host, &members, step * second / 20);
+                    set_distance(host, &members, step * second / 15);
                     sleep(second).await;
                 }
                 sleep(10 * second).await;
@@ -284,7 +284,8 @@ impl Drill {
                 let resigned = leader.exchange("POST /pd/api/v1/leader/resign", "").await;
                 check!(matches!(resigned, Some((200, _))), "{name} does not resign: {resigned:?}");
                 set_sync(&members, Duration::ZERO);
-                bounds(4_000, 8_000, 1..=1, "")
+                // The election takes five syncs, and a new log file or a sync of the state as many again.
+                bounds(7_000, 10_000, 1..=1, "")
             }
             Self::FlappingFavourite => {
                 let others = || world.nodes(Kind::Member).into_iter().filter(|node| node.host != host);

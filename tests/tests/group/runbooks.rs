@@ -35,7 +35,7 @@ async fn follow(cluster: &mut Cluster, commands: Vec<String>) -> Result<()> {
                     ["loss", ..] => "would lose quorum",
                     ["recover", ..] => "next: pd-ctl snapshot restore",
                     ["snapshot", ..] => "pd-server",
-                    ["plan", ..] => "halt-scheduling",
+                    ["plan", ..] => "no replica moves",
                     ["unsafe", .., "show"] => "Unsafe recovery finished",
                     _ => "Success",
                 };

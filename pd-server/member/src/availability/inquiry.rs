@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use super::cause::{Cause, Finding, Witness, millis};
-use crate::membership::service::channel;
+use crate::membership::service::distant_channel;
 use crate::{Member, MemberId, Membership};
 
 /// How long a member gets to respond on a fast network.
@@ -96,7 +96,11 @@ impl Membership {
         let request =
             DelaysRequest { cluster_id: self.kv().cluster_id().unwrap_or(0), window_ms: millis(window) };
         let ask = async {
-            Some(AvailabilityClient::new(channel(tls, address).await.ok()?).get_delays(request).await)
+            Some(
+                AvailabilityClient::new(distant_channel(tls, address, limit).await.ok()?)
+                    .get_delays(request)
+                    .await,
+            )
         };
         let has_timed_out = match timeout(limit, ask).await {
             Ok(Some(Ok(report))) => return Finding::Report(report.into_inner()),

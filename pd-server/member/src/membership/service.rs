@@ -252,13 +252,22 @@ async fn connect(tls: &Tls, url: &str) -> Result<ClusterClient<Channel>, MemberC
 }
 
 pub(crate) async fn channel(tls: &Tls, url: &str) -> Result<Channel, MemberCallError> {
+    distant_channel(tls, url, Duration::ZERO).await
+}
+
+/// Like [`channel`], with `slack` added to its timeouts.
+pub(crate) async fn distant_channel(
+    tls: &Tls,
+    url: &str,
+    slack: Duration,
+) -> Result<Channel, MemberCallError> {
     let outstanding = |error: tonic::transport::Error| {
         // tonic's own text is only "transport error". The cause says what happened.
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
         MemberCallError::Outstanding(cause)
     };
     let endpoint = tls.endpoint(url).map_err(outstanding)?;
-    let channel = tls.channel(&endpoint.connect_timeout(CONNECT_MAX).timeout(ASK_MAX)).await;
+    let channel = tls.channel(&endpoint.connect_timeout(CONNECT_MAX + slack).timeout(ASK_MAX + slack)).await;
     channel.map_err(outstanding)
 }
 

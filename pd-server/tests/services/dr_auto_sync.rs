@@ -19,6 +19,7 @@ struct TwoDataCentres {
     region: metapb::Region,
     /// The last state that the stores have received.
     state_id: u64,
+    has_seen_sync: bool,
 }
 
 impl TwoDataCentres {
@@ -30,7 +31,7 @@ impl TwoDataCentres {
         }
         let peer = |id| metapb::Peer { id: id + 2, store_id: id, ..Default::default() };
         let region = metapb::Region { peers: vec![peer(1), peer(2), peer(3)], ..region(2, "", "", 2) };
-        Self { heartbeats: Heartbeats::open(&mut pd).await, pd, region, state_id: 0 }
+        Self { heartbeats: Heartbeats::open(&mut pd).await, pd, region, state_id: 0, has_seen_sync: false }
     }
 
     async fn heartbeat(&mut self, store_id: u64) -> Option<ReplicationStatus> {
@@ -50,6 +51,7 @@ impl TwoDataCentres {
             for store in living {
                 if let Some(status) = self.heartbeat(*store).await.and_then(|status| status.dr_auto_sync) {
                     self.state_id = status.state_id;
+                    self.has_seen_sync |= status.state() == DrAutoSyncState::Sync;
                     if status.state() == state {
                         return;
                     }
@@ -83,6 +85,12 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     assert_eq!(status, 200, "{text}");
     let (status, text) = server.http_json("POST", CONFIG, &json!({"dr-auto-sync": {"label-key": ""}})).await;
     assert!(status == 400 && text.contains("needs label-key"), "{status} {text}");
+
+    // DR dies after its confirmation. TiKV reports a Region as recovered even if DR lacks a few entries.
+    stores.reach(&[1, 2, 3], DrAutoSyncState::SyncRecover).await;
+    stores.heartbeat(2).await;
+    stores.reach(&[1, 3], DrAutoSyncState::Async).await;
+    assert!(!stores.has_seen_sync);
     stores.reach(&[1, 2, 3], DrAutoSyncState::Sync).await;
 
     stores.reach(&[1, 3], DrAutoSyncState::Async).await;

@@ -258,6 +258,8 @@ impl Drill {
                 set_priority(world, favourite, 5).await;
                 sleep(15 * second).await;
                 set_round_trip(&members, Duration::ZERO);
+                // Without its priority, a leader that still seems distant would hand over.
+                sleep(2 * second).await;
                 set_priority(world, favourite, 0).await;
                 bounds(4_000, 6_000, 1..=1, "higher priority")
             }

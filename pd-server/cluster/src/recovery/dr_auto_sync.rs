@@ -88,6 +88,8 @@ struct Confirmations {
     stores: BTreeSet<StoreId>,
     /// Regions whose data is in both data centres, with the version of their epoch.
     regions: HashMap<u64, u64>,
+    /// `stores` has only those that have confirmed since all Regions did.
+    is_renewed: bool,
 }
 
 /// Decides and writes the states of one leader term.
@@ -179,6 +181,15 @@ impl DrAutoSync {
     /// Starts to count the confirmations of a state.
     fn begin(&self, state_id: u64) {
         *self.confirmations.lock() = Confirmations { state_id, ..Confirmations::default() };
+    }
+
+    /// A store may have died between its confirmation and those of its Regions, without their last entries.
+    /// This acts once per state, so that splits cannot put `sync` off for ever.
+    fn ask_stores_again(&self) {
+        let mut confirmations = self.confirmations.lock();
+        if !std::mem::replace(&mut confirmations.is_renewed, true) {
+            confirmations.stores.clear();
+        }
     }
 
     /// Whether this leader has all confirmations of a stored state. Stores repeat theirs with each heartbeat,
@@ -292,6 +303,11 @@ impl DrLeader {
         let timeout_ms = u64::try_from(config.wait_store_timeout.0.as_millis()).unwrap_or(u64::MAX);
         let census = tokio::task::spawn_blocking(move || serving.census(timeout_ms)).await;
         let is_recovering = stored.is_some_and(|(state, _)| *state == DrState::SyncRecover);
+        let is_recovered = is_recovering && self.is_recovered().await;
+        if is_recovered {
+            self.cluster.dr_auto_sync.ask_stores_again();
+        }
+
         let stored = stored.map(|(_, stored)| stored);
         let async_start = stored.and_then(|stored| stored.async_start.as_deref());
         let async_start = async_start.and_then(|text| humantime::parse_rfc3339(text).ok());
@@ -300,7 +316,7 @@ impl DrLeader {
             census: census.map_err(|_| CallError::Over)?,
             confirmed: self.confirmed_stores(stored.map_or(0, |stored| stored.state_id)),
             may_recover: async_for.is_none_or(|passed| passed >= config.wait_recover_timeout.0),
-            is_recovered: is_recovering && self.is_recovered().await,
+            is_recovered,
         })
     }
 

@@ -77,6 +77,8 @@ pub async fn has_returned(world: &World) {
     sleep(PER_EXTENSION * world.timeout_extension()).await;
     let catch_up = async |node: &Node| {
         let client = client_of(node);
+        // A connection that no client has used since a fault reports that fault first.
+        let _ = client.revision().await;
         let written = client.put("probe", "").await?;
         sleep(PROBE_INTERVAL).await;
         let local = RangeRequest { key: "probe".into(), serializable: true, ..Default::default() };

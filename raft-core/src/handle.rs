@@ -352,9 +352,16 @@ impl Handle {
     }
 
     /// The other members of a group that report a stalled state machine ([`Handle::is_stalled`]). Only a
-    /// leader knows them, and it never resigns in their favour.
+    /// leader knows them.
     pub fn stalled_members(&self, group: u64) -> Vec<u64> {
         self.shared.groups.read().get(&group).map(|group| group.stalled.lock().clone()).unwrap_or_default()
+    }
+
+    /// Those of [`Handle::stalled_members`] to which this leader rejects a transfer. A slow log is no obstacle
+    /// if the leader has a lasting stall itself.
+    pub fn stalled_transferees(&self, group: u64) -> Vec<u64> {
+        let groups = self.shared.groups.read();
+        groups.get(&group).map(|group| group.stalled_transferees.lock().clone()).unwrap_or_default()
     }
 
     /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with the tick

@@ -24,7 +24,7 @@ const SLOW_WRITE: Duration = Duration::from_millis(250);
 /// Why a member is stalled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stall {
-    /// It can still serve, so it may take over from a leader that is as slow.
+    /// It can still serve, so it may take over from a leader that is as slow or that hangs.
     Log,
     Apply,
 }
@@ -173,11 +173,12 @@ impl StallDetector {
         self.is_stalled().then(|| if self.apply_delay() >= self.limit() { Stall::Apply } else { Stall::Log })
     }
 
-    /// Whether this member should give up leadership. This takes at least twice the limit, because all
-    /// members apply the same entries: if these are slow everywhere, the followers have reported their stall
-    /// by then, and the leader stays.
-    pub fn must_resign(&self) -> bool {
-        self.delay() >= STALL_LIMIT.max(2 * self.limit())
+    /// The stall for which this member should give up leadership. This takes at least twice the limit,
+    /// because all members apply the same entries: if these are slow everywhere, the followers have reported
+    /// their stall by then, and the leader stays.
+    pub fn lasting_stall(&self) -> Option<Stall> {
+        let limit = STALL_LIMIT.max(2 * self.limit());
+        (self.delay() >= limit).then(|| if self.apply_delay() >= limit { Stall::Apply } else { Stall::Log })
     }
 
     fn delay(&self) -> Duration {
@@ -200,7 +201,7 @@ mod tests {
     /// Ticks, and returns whether the member is stalled and whether it must resign.
     fn after(ticks: u32, detector: &mut StallDetector) -> (bool, bool) {
         (0..ticks).for_each(|_| detector.tick());
-        (detector.progress.is_stalled(), detector.must_resign())
+        (detector.progress.is_stalled(), detector.lasting_stall().is_some())
     }
 
     #[test]
@@ -246,6 +247,7 @@ mod tests {
             after(1, &mut detector)
         };
         assert_eq!([turn(), turn(), turn()], [(true, false), (true, false), (true, true)]);
+        assert_eq!(detector.lasting_stall(), Some(Stall::Log));
         assert!(!detector.keeps_up(), "the reported delay must explain the resignation");
         assert_eq!(after(50, &mut detector), (true, true), "a pause does not show that the disk is faster");
         detector.written();

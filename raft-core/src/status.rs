@@ -97,6 +97,10 @@ pub struct Timing {
     pub log_write: Duration,
     /// This member's elections since the last leader in which the votes did not arrive in time.
     pub unanswered_elections: u32,
+    /// How often in a row this leader has failed to transfer leadership since it became unfit (rule 2).
+    pub failed_resignations: u32,
+    /// How long it waits after the last of these failures.
+    pub resignation_pause: Duration,
 }
 
 impl Timing {

@@ -111,7 +111,7 @@ impl Group {
             return;
         }
         self.raw.ping();
-        self.transfer.begin(to, done, env.now);
+        self.transfer.begin(to, Some(done), env.now);
     }
 
     /// Advances the transfer. The driver calls it in each round, so after each message and on each tick.
@@ -136,7 +136,7 @@ impl Group {
         let own = own_fitness(env);
         let message = match own {
             _ if !self.leads() => return,
-            Fitness::Fit => return,
+            Fitness::Fit => return self.transfer.forget_failures(),
             Fitness::DiskFull => "the disk is full: leadership is transferred to a member with free space",
             Fitness::Stalled | Fitness::Slow => {
                 "this member is stalled: leadership is transferred to another member"
@@ -147,9 +147,16 @@ impl Group {
         let others = others.map(|id| self.transferee(id, env));
         let Some(to) = self.transfer.choose(others, own, raft.raft_log.last_index(), env.now) else { return };
         tracing::info!(group = self.id, to, "{message}");
-        // The outcome is ignored. If the transfer fails, a later check begins another one.
-        let (done, _) = tokio::sync::oneshot::channel();
-        self.transfer(to, done, env);
+        // If the transfer fails, a later check begins another one.
+        self.raw.ping();
+        self.transfer.begin(to, None, env.now);
+    }
+
+    /// See [`crate::Handle::stalled_transferees`].
+    pub(super) fn stalled_transferees(&self, env: &Env) -> Vec<u64> {
+        let mut stalled = self.followers.stalled();
+        stalled.retain(|id| self.transferee(*id, env).fitness < own_fitness(env).max(Fitness::Slow));
+        stalled
     }
 
     fn transferee(&self, id: u64, env: &Env) -> Transferee {
@@ -168,5 +175,5 @@ impl Group {
 
 /// The fitness of this member to stay leader.
 fn own_fitness(env: &Env) -> Fitness {
-    Fitness::of(env.stalls.stall().filter(|_| env.stalls.must_resign()), env.space.is_full())
+    Fitness::of(env.stalls.lasting_stall(), env.space.is_full())
 }

@@ -100,6 +100,7 @@ pub(crate) struct Published {
     pub full_disks: watch::Sender<Vec<u64>>,
     /// The followers that report a stalled state machine.
     pub stalled: Mutex<Vec<u64>>,
+    pub stalled_transferees: Mutex<Vec<u64>>,
     pub lease: Option<Arc<Lease>>,
     /// When this member last received a message from its leader (CLOCK_BOOTTIME in ns). 0 if never.
     pub leader_message_ns: AtomicU64,
@@ -192,6 +193,7 @@ impl Group {
             status: watch::Sender::new(GroupStatus::default()),
             full_disks: watch::Sender::default(),
             stalled: Mutex::default(),
+            stalled_transferees: Mutex::default(),
             lease: lease.clone(),
             leader_message_ns: AtomicU64::new(0),
             timing: Mutex::default(),
@@ -314,6 +316,8 @@ impl Group {
             self.published.full_disks.send_replace(full_disks);
         }
         *self.published.stalled.lock() = if self.leads() { self.followers.stalled() } else { Vec::new() };
+        *self.published.stalled_transferees.lock() =
+            if self.leads() { self.stalled_transferees(env) } else { Vec::new() };
         *self.published.timing.lock() = self.timing(env);
         let status = self.status(env);
         self.published.status.send_if_modified(|old| {

@@ -28,6 +28,8 @@ impl Group {
             log_write: env.stalls.usual_write(),
             promise_extension: self.timeout.promise_extension(env.now),
             unanswered_elections: self.candidacy.unanswered,
+            failed_resignations: self.transfer.failures(),
+            resignation_pause: self.transfer.pause(),
         }
     }
 

@@ -61,7 +61,8 @@ pub(super) struct LeadershipTransfer {
     pending: Option<Pending>,
     /// No transfer begins before this time.
     rests_until: BootTime,
-    /// Transfers that have failed in this term, and the time before which an unfit leader begins no other.
+    /// This unfit leader's own transfers that have failed in a row, and the time before which it begins no
+    /// other. Requested transfers do not count, because they must not delay an urgent one.
     failures: u32,
     backs_off_until: BootTime,
     /// The tick at which MsgTimeoutNow was sent in this term.
@@ -71,7 +72,8 @@ pub(super) struct LeadershipTransfer {
 struct Pending {
     to: u64,
     stage: Stage,
-    done: Done,
+    /// `None` if an unfit leader has begun the transfer by itself.
+    done: Option<Done>,
 }
 
 #[derive(Clone, Copy)]
@@ -171,7 +173,7 @@ impl LeadershipTransfer {
     /// Begins a transfer that [`LeadershipTransfer::check`] allows. The caller must send heartbeats now. Only
     /// a response to them shows that the transferee is alive. It may have ended since its last message, and
     /// peers of a Region send only one per second.
-    pub fn begin(&mut self, to: u64, done: Done, now: BootTime) {
+    pub fn begin(&mut self, to: u64, done: Option<Done>, now: BootTime) {
         self.pending = Some(Pending { to, stage: Stage::Preparing { since: now }, done });
     }
 
@@ -250,19 +252,32 @@ impl LeadershipTransfer {
             // raft-rs restarted the time of its quorum check when MsgTimeoutNow was requested.
             self.rests_until = now + self.election_timeout;
         }
-        if result.is_err() {
-            let timeouts = (1 << self.failures.min(DOUBLINGS_MAX)) - 1;
-            self.backs_off_until = now + self.election_timeout.saturating_mul(timeouts);
+        if let Some(done) = pending.done {
+            // The caller may have given up.
+            let _ = done.send(result);
+        } else if result.is_err() {
             self.failures = self.failures.saturating_add(1);
+            self.backs_off_until = now + self.pause();
         }
-        // The caller may have given up.
-        let _ = pending.done.send(result);
+    }
+
+    pub fn failures(&self) -> u32 {
+        self.failures
+    }
+
+    /// How long an unfit leader waits after its last failure. It repeats the first one immediately.
+    pub fn pause(&self) -> Duration {
+        self.election_timeout.saturating_mul((1 << self.failures.saturating_sub(1).min(DOUBLINGS_MAX)) - 1)
+    }
+
+    pub fn forget_failures(&mut self) {
+        (self.failures, self.backs_off_until) = (0, BootTime(0));
     }
 
     /// Cancels the transfer, because the group ends.
     pub fn cancel(&mut self) {
-        if let Some(pending) = self.pending.take() {
-            let _ = pending.done.send(Err(ProposeError::NoGroup));
+        if let Some(done) = self.pending.take().and_then(|pending| pending.done) {
+            let _ = done.send(Err(ProposeError::NoGroup));
         }
     }
 
@@ -280,7 +295,8 @@ impl LeadershipTransfer {
 
     /// The role or the term changed.
     pub fn term_changed(&mut self) {
-        (self.timeout_now_at, self.failures) = (None, 0);
+        self.timeout_now_at = None;
+        self.forget_failures();
     }
 
     /// Whether this leader refuses proposals for now.
@@ -293,7 +309,7 @@ impl Transferee {
     /// Whether a leader whose fitness is `own` gains by a transfer to this member. If the member has not
     /// responded in this term, the leader does not know its fitness.
     fn can_relieve(&self, own: Fitness, last_index: u64) -> bool {
-        self.matched > 0 && self.matched + MAX_LAG >= last_index && self.fitness > own.max(Fitness::Slow)
+        self.matched > 0 && self.matched + MAX_LAG >= last_index && self.fitness > own
     }
 }
 
@@ -342,7 +358,7 @@ mod tests {
         let mut transfer = LeadershipTransfer::new(Duration::from_millis(10), 30, 5);
         let (done, outcome) = oneshot::channel();
         assert_eq!(transfer.check(&voter(0), Fitness::Fit, at(1_000)), Ok(()));
-        transfer.begin(2, done, at(1_000));
+        transfer.begin(2, Some(done), at(1_000));
         (transfer, outcome)
     }
 
@@ -445,6 +461,27 @@ mod tests {
         );
         transfer.term_changed();
         assert!(!transfer.holds_proposals() && !transfer.must_step_down(130));
+    }
+
+    #[test]
+    fn only_failed_resignations_of_this_term_delay_the_next_one() {
+        let mut transfer = LeadershipTransfer::new(Duration::from_millis(10), 30, 5);
+        let fail = |transfer: &mut LeadershipTransfer, is_requested: bool| {
+            transfer.begin(2, is_requested.then(|| oneshot::channel().0), at(1_000));
+            transfer.advance(&voter(0), LEADER, at(2_000));
+        };
+        let resigns = |transfer: &LeadershipTransfer, ms| {
+            transfer.choose([voter(0)].into_iter(), Fitness::Stalled, 9, at(ms)).is_some()
+        };
+        (0..5).for_each(|_| fail(&mut transfer, true));
+        assert!(resigns(&transfer, 2_000));
+        (0..3).for_each(|_| fail(&mut transfer, false));
+        assert_eq!(
+            (transfer.failures(), resigns(&transfer, 2_899), resigns(&transfer, 2_900)),
+            (3, false, true)
+        );
+        transfer.term_changed();
+        assert!(resigns(&transfer, 2_000));
     }
 
     #[test]

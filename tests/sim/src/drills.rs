@@ -58,6 +58,8 @@ pub enum Drill {
     SlowVoters,
     /// All disks are slow, and the leader is asked to resign.
     SlowTransfer,
+    /// All disks are slow, and then the files of the leader's state hang.
+    SlowAndStuck,
 }
 
 /// What a drill may cost.
@@ -112,10 +114,7 @@ impl Drill {
                 bounds(FAILOVER_MS, 4_000 + FAILOVER_MS, 1..=1, &format!("the disk of {name} stalled"))
             }
             Self::StuckState => {
-                host.change_disk(|disk| disk.hung = Some(MEMBER_STATE));
-                // The state machine waits only once its buffer is full.
-                let (client, value) = (client_of(leader), "x".repeat(256 << 10));
-                while let Ok(Ok(_)) = timeout(second, client.put("ballast", &value)).await {}
+                hang_state(leader, second).await;
                 sleep(9 * second).await;
                 set_hung(&[host], false);
                 bounds(FAILOVER_MS, 4_000 + FAILOVER_MS, 1..=1, &format!("the disk of {name} stalled"))
@@ -289,6 +288,16 @@ impl Drill {
                 // The election takes five syncs, and a new log file or a sync of the state as many again.
                 bounds(7_000, 10_000, 1..=1, "")
             }
+            Self::SlowAndStuck => {
+                set_sync(&members, millis(260, 400));
+                sleep(10 * second).await;
+                hang_state(leader, 3 * second).await;
+                sleep(12 * second).await;
+                check!(world.leader().is_some_and(|(it, _)| it.host != host), "nobody has replaced {name}");
+                set_hung(&[host], false);
+                set_sync(&members, Duration::ZERO);
+                bounds(8_000, 12_000, 1..=1, &format!("the disk of {name} stalled"))
+            }
             Self::FlappingFavourite => {
                 let others = || world.nodes(Kind::Member).into_iter().filter(|node| node.host != host);
                 set_priority(world, leader, 5).await;
@@ -311,6 +320,13 @@ impl Drill {
             }
         }
     }
+}
+
+/// The state machine waits only once its buffer is full, which a write that takes `limit` shows.
+async fn hang_state(member: &'static Node, limit: Duration) {
+    member.host.change_disk(|disk| disk.hung = Some(MEMBER_STATE));
+    let (client, value) = (client_of(member), "x".repeat(256 << 10));
+    while let Ok(Ok(_)) = timeout(limit, client.put("ballast", &value)).await {}
 }
 
 fn set_distance(host: Host, others: &[Host], round_trip: Duration) {

@@ -85,6 +85,7 @@ drills! {
     drill_leadership_leaves_a_sick_link: "sick-link",
     drill_slow_voters_elect_a_leader: "slow-voters",
     drill_a_leader_can_resign_although_all_disks_are_slow: "slow-transfer",
+    drill_slow_members_replace_a_leader_that_cannot_apply: "slow-and-stuck",
 }
 
 #[test]

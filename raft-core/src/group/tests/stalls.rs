@@ -5,22 +5,27 @@ use proto::raftcore::Envelope;
 
 use super::Rig;
 use crate::group::timing::SILENCES_EVERY;
-use crate::stall::STALLED_PRIORITY;
-use crate::{GroupConfig, ProposeError, Role};
+use crate::stall::{STALLED_PRIORITY, Stall};
+use crate::{GroupConfig, ProposeError, Role, STALL_LIMIT};
 
 /// The apply thread has hung for so long that a leader must resign.
 fn stall(rig: &mut Rig) {
     rig.env.stalls.job_queued();
-    while !rig.env.stalls.must_resign() {
+    while rig.env.stalls.lasting_stall() != Some(Stall::Apply) {
         rig.env.stalls.tick();
     }
 }
 
-/// Member 2 reports a stall in its response to a heartbeat that was sent now.
 fn report_stall(rig: &mut Rig) {
+    report(rig, Stall::Apply);
+}
+
+/// Member 2 reports a stall in its response to a heartbeat that was sent now.
+fn report(rig: &mut Rig, stall: Stall) {
     let msg_type = MessageType::MsgHeartbeatResponse as i32;
     let message = Message { msg_type, from: 2, term: 2, priority: STALLED_PRIORITY, ..Message::default() };
-    rig.receive_envelope(message, Envelope { echo_ns: rig.env.now.0, ..Envelope::default() }, None);
+    let (echo_ns, only_log_is_slow) = (rig.env.now.0, stall == Stall::Log);
+    rig.receive_envelope(message, Envelope { echo_ns, only_log_is_slow, ..Envelope::default() }, None);
     rig.settle();
 }
 
@@ -37,6 +42,26 @@ fn a_stalled_leader_stays_until_another_voter_can_apply_entries() {
     rig.respond_now(true);
     (0..SILENCES_EVERY).for_each(|_| rig.tick());
     assert_eq!(rig.group.transfer.transferee(), Some(2));
+}
+
+#[test]
+fn a_member_with_a_slow_log_relieves_a_leader_that_hangs_but_not_one_that_is_as_slow() {
+    let mut rig = Rig::leader();
+    let transferee = |rig: &mut Rig| {
+        for _ in 0..SILENCES_EVERY {
+            report(rig, Stall::Log);
+            rig.tick();
+        }
+        (rig.group.stalled_transferees(&rig.env), rig.group.transfer.transferee())
+    };
+    assert_eq!(transferee(&mut rig), (vec![2], None));
+    while rig.env.stalls.lasting_stall().is_none() {
+        rig.env.stalls.writing(STALL_LIMIT / 4);
+        rig.env.stalls.written();
+    }
+    assert_eq!(transferee(&mut rig), (vec![], None), "only a request would move leadership");
+    stall(&mut rig);
+    assert_eq!(transferee(&mut rig), (vec![], Some(2)));
 }
 
 #[test]

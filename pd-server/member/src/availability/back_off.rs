@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use proto::memberpb::TransferMotive;
+use raft_core::Timing;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -48,8 +49,14 @@ impl BackOff {
 }
 
 impl Membership {
-    /// Tries a transfer unless the same one has just failed. Returns whether it has succeeded.
-    pub(crate) async fn transfer_for(&self, motive: TransferMotive, to: Option<MemberId>) -> bool {
+    /// Tries a transfer unless the same one has just failed, and logs its cause. Returns whether it has
+    /// succeeded.
+    pub(crate) async fn transfer_for(
+        &self,
+        motive: TransferMotive,
+        to: Option<MemberId>,
+        cause: &str,
+    ) -> bool {
         if self
             .availability
             .back_offs
@@ -60,7 +67,7 @@ impl Membership {
             return false;
         }
         let name = to.and_then(|to| self.members.get(to)).map(|member| member.name);
-        info!(to = name, ?motive, "transferring leadership");
+        info!(to = name, "transferring leadership, because {cause}");
         self.leadership.set_motive(motive);
 
         // The caller is dropped when this member steps down, which it may also do in a transfer that fails.
@@ -81,6 +88,13 @@ impl Membership {
 
     /// The failures of a transfer that this leader still wants.
     pub fn failed_transfers(&self) -> Option<FailedTransfers> {
+        // An unfit leader resigns in raft-core, which repeats the first attempt without a pause.
+        let Timing { failed_resignations: count, resignation_pause: pause, .. } = self.leadership.timing();
+        if !pause.is_zero() {
+            let reason = "its disk is full or stalled, and no fitter member has taken over".to_owned();
+            return Some(FailedTransfers { count, reason, pause });
+        }
+
         let back_offs = self.availability.back_offs.lock();
         back_offs.values().find(|it| it.wanted_at.elapsed() < WANTED_WITHIN).map(|it| it.failed.clone())
     }

@@ -95,10 +95,15 @@ impl Membership {
                 status.progress.iter().any(|p| p.id == id.0 && policy::is_fit_to_lead(p, &status, &unfit))
             };
             let better = self.better_leaders().into_iter().find(|(id, _)| !rests && is_fit(*id));
-            let Some((to, _)) = better else { continue };
+            let Some((to, hosts)) = better else { continue };
+            let cause = format!(
+                "clients reach that member but not this leader (hosts: {}, such as {})",
+                hosts.len(),
+                hosts[0]
+            );
             // This task is dropped during a transfer that succeeds.
             seekers.lock().rests_until = Some(Instant::now() + REST);
-            if !self.transfer_for(TransferMotive::CutOff, Some(to)).await {
+            if !self.transfer_for(TransferMotive::CutOff, Some(to), &cause).await {
                 seekers.lock().rests_until = None;
             }
         }

@@ -37,7 +37,8 @@ impl Membership {
                 && let Some((round_trip_ms, to)) = self.most_central_voter().await
                 && round_trip_ms.saturating_mul(CLOSER) <= millis(own)
             {
-                self.transfer_for(TransferMotive::SlowLink, Some(to)).await;
+                let cause = format!("this leader needs {} ms to reach a majority", millis(own));
+                self.transfer_for(TransferMotive::SlowLink, Some(to), &cause).await;
             }
         }
     }

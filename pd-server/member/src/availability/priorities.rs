@@ -54,7 +54,8 @@ impl Membership {
                 stored = record;
             }
             if let Some(to) = wanted.filter(|_| Instant::now() >= yields_from) {
-                self.transfer_for(TransferMotive::Priority, Some(to)).await;
+                self.transfer_for(TransferMotive::Priority, Some(to), "that member has a higher priority")
+                    .await;
             }
             sleep(LOOK_INTERVAL).await;
         }

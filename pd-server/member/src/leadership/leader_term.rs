@@ -10,6 +10,7 @@ use pd_kv::keys::{self, Keys};
 use pd_kv::restore::{RestoredSnapshot, first_revision};
 use pd_kv::state::{BOUND_AHEAD_NS, BOUND_ROOM_NS, Compare, KeyRange, KvError, Op, Revision, Txn, Writer};
 use pd_kv::term::Term;
+use pd_records::config::ignored_controller_settings;
 use pd_records::keyspaces::{DEFAULT_KEYSPACE, DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceState, NO_KEYSPACE_ID};
 use pd_records::resource_control::{DEFAULT_GROUP, default_group};
 use pd_records::tso::{TimestampWindow, TsoHandle, TsoState, WallClock};
@@ -165,7 +166,14 @@ impl LeaderTerm {
         let bound = self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await?;
         self.seed(keys::resource_group_settings(None, DEFAULT_GROUP), default_resource_group()).await?;
         let controller = self.leadership.first_controller.clone().unwrap_or_else(|| CONTROLLER.into());
-        self.seed(Bytes::from_static(keys::RESOURCE_GROUP_CONTROLLER), controller).await?;
+        let stored =
+            self.seed(Bytes::from_static(keys::RESOURCE_GROUP_CONTROLLER), controller.clone()).await?;
+        for setting in ignored_controller_settings(&controller, &stored) {
+            warn!(
+                "{setting} in the configuration file is ignored, because the group has stored another value. \
+                 To change that, run: pd-ctl resource-manager config controller set"
+            );
+        }
         let created_at = self.clock.now_ns() / 1_000_000_000;
         self.seed(keys.keyspace_meta(DEFAULT_KEYSPACE_ID), default_keyspace(created_at)).await?;
         self.seed(keys.keyspace_id(DEFAULT_KEYSPACE), keys::encode_decimal(DEFAULT_KEYSPACE_ID.into()))
@@ -257,13 +265,15 @@ impl LeaderTerm {
         }
     }
 
-    async fn seed(&self, key: Bytes, value: Bytes) -> Result<(), KvError> {
+    /// Writes a record unless it exists, and returns its value.
+    async fn seed(&self, key: Bytes, value: Bytes) -> Result<Bytes, KvError> {
         let asked = key.clone();
-        if self.writer.off_thread(move |kv| kv.get(&asked)).await?.is_none() {
-            let put = Txn::of(vec![Op::put(key.clone(), value)]);
-            self.writer.txn(put.when(Compare::absent(key))).await?;
+        if let Some(stored) = self.writer.off_thread(move |kv| kv.get(&asked)).await? {
+            return Ok(stored.value);
         }
-        Ok(())
+        let put = Txn::of(vec![Op::put(key.clone(), value.clone())]);
+        self.writer.txn(put.when(Compare::absent(key))).await?;
+        Ok(value)
     }
 
     /// Raises the bound ahead of the allocated timestamps, every second and whenever the window is used up.

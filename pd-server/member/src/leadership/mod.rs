@@ -383,9 +383,10 @@ impl Leadership {
         self.raft.backlog()
     }
 
-    /// The other members that should not lead, because their disk is full or stalled.
+    /// The other members that should not lead, because their disk is full or stalled. One that is only as
+    /// slow as this leader may lead.
     pub(crate) fn unfit_members(&self) -> Vec<u64> {
-        [self.members.directory().full_disks(), self.raft.stalled_members(PD_GROUP)].concat()
+        [self.members.directory().full_disks(), self.raft.stalled_transferees(PD_GROUP)].concat()
     }
 
     /// The member to which leadership is transferred. A member that clients cannot reach is chosen only if

@@ -47,12 +47,10 @@ impl Membership {
     /// Transfers leadership if clients cannot reach this member but can reach another one that is able to
     /// lead.
     async fn leave_wrong_url(&self) {
-        if self.members.wrong_url(self.members.own().id).is_none() {
-            return;
-        }
+        let Some(url) = self.members.wrong_url(self.members.own().id) else { return };
         let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());
         if policy::able_to_lead(&status, &unfit).next().is_some() {
-            self.transfer_for(TransferMotive::WrongUrl, None).await;
+            self.transfer_for(TransferMotive::WrongUrl, None, &format!("this member {url}")).await;
         }
     }
 

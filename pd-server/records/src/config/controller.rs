@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::setting::Setting;
-use super::{catalog, document};
+use super::{MemberConfig, catalog, document};
 
 /// The section that defines the settings.
 const SECTION: &str = "controller.";
@@ -46,11 +46,40 @@ pub fn change_controller(
     Ok(())
 }
 
+/// The settings, as `name = value`, in which a file's record differs from both the default and the stored
+/// record.
+pub fn ignored_controller_settings(of_file: &[u8], stored: &[u8]) -> Vec<String> {
+    let default = serde_json::to_vec(&MemberConfig::default().controller).unwrap_or_default();
+    let [of_file, stored, default] =
+        [of_file, stored, &default].map(|record| serde_json::from_slice::<Value>(record).unwrap_or_default());
+    let ignored = |setting: &Setting| {
+        let pointer = format!("/{}", setting.name.strip_prefix(SECTION)?.replace('.', "/"));
+        let value = of_file.pointer(&pointer)?;
+        // tikv/pd writes 1.0 as 1.
+        let is_same = |other: &Value| other == value || other.is_number() && other.as_f64() == value.as_f64();
+        let is_known = [&stored, &default].iter().any(|record| record.pointer(&pointer).is_some_and(is_same));
+        (!is_known).then(|| format!("{} = {value}", setting.name))
+    };
+    catalog::shown().filter_map(ignored).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_values_that_the_file_sets_and_the_record_lacks_count_as_ignored() {
+        let of_file =
+            br#"{"ltb-max-wait-duration":"30s","request-unit":{"read-base-cost":2.0,"write-base-cost":3.0}}"#;
+        let stored =
+            br#"{"ltb-max-wait-duration":"9s","request-unit":{"read-base-cost":2,"write-base-cost":1}}"#;
+        assert_eq!(
+            ignored_controller_settings(of_file, stored),
+            ["controller.request-unit.write-base-cost = 3.0"]
+        );
+    }
 
     fn change(changes: Value) -> Result<Value, String> {
         let record = json!({"ltb-max-wait-duration": "30s", "request-unit": {"read-base-cost": 0.125}});

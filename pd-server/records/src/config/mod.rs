@@ -50,7 +50,7 @@ use std::time::Duration;
 
 pub use backup::BackupConfig;
 pub use cluster_config::{ClusterConfig, StoreLimit};
-pub use controller::{change_controller, controller_setting};
+pub use controller::{change_controller, controller_setting, ignored_controller_settings};
 pub use draft::Draft;
 pub use error::SettingError;
 pub use initial_cluster::InitialMember;

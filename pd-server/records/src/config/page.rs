@@ -47,7 +47,7 @@ const OWN: &str = "
 Each member reads these settings when it starts. Only `log.level` can be changed at runtime, and that change lasts until the member stops.
 
 The `controller` settings are an exception, because they apply to the whole group. As in tikv/pd, the file counts only at the
-first start of the group, so change them later with
+first start of the group, and each new leader logs a warning for the values in its file that it ignores. Change them later with
 `pd-ctl resource-manager config controller set <setting> <value>`. Those outside `request-unit` can also be changed with
 `POST /pd/api/v1/config`.
 ";
@@ -94,7 +94,9 @@ fn row(setting: &Setting) -> String {
         kind => kind.name().to_owned(),
     };
     let effect = match setting.effect {
-        SettingEffect::AtStart if setting.name.starts_with("controller.") => "immediate",
+        SettingEffect::AtStart if setting.name.starts_with("controller.") => {
+            "immediate; in the file, only at the first start"
+        }
         SettingEffect::AtStart => "at startup",
         SettingEffect::NotYet => "none",
         SettingEffect::Unneeded => "none (not needed)",

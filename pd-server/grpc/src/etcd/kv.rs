@@ -1,12 +1,11 @@
 //! `etcdserverpb.KV`: reads, writes and transactions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use pd_cluster::LeaderSession;
 use pd_kv::etcd::{Transaction, TransactionResult};
-use pd_kv::state::{self, KvError, OpResult, Revision, TXN_BYTES_MAX};
+use pd_kv::state::{KvError, OpResult, Revision, TXN_BYTES_MAX};
 use prost::Message;
 use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{
@@ -14,8 +13,7 @@ use proto::etcdserverpb::{
     RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
 };
 use proto::methods::kv as method;
-use tokio::time::{sleep, timeout};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 use super::follower_reads::ReadRevision;
 use super::{errors, header_of, newest_header, policy, range, txn};
@@ -29,19 +27,15 @@ use crate::ranges;
 /// Maximum number of operations of a small transaction in both branches. Each adds a few bytes to the
 /// response.
 const SMALL_TXN_OPERATIONS_MAX: usize = 64;
-/// How often a physical compaction checks whether the old versions are gone.
-const COMPACTION_PAUSE: Duration = Duration::from_millis(50);
+/// The name of the empty record that a compaction writes if it needs another revision.
+const COMPACTION_RECORD: &str = "compaction";
 
-#[rustfmt::skip]const NEXT_REVISION_WAIT: Duration = Duration::from_secs(2);
-
+#[rustfmt::skip]
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.unary(method::Range, policy(Keys, LeaderOrLocal, Never, Normal), range);
-    rpcs.unary(method::Put, policy(Keys, Leader, KeyChanges, Normal), put)
-        .with(Special::SmallWrite(is_small_put));
-    rpcs.unary(method::DeleteRange, policy(Keys, Leader, KeyChanges, Normal), delete_range)
-        .with(Special::SmallWrite(is_small_delete));
-    rpcs.unary(method::Txn, policy(Keys, Leader, KeyChanges, Normal), txn)
-        .with(Special::SmallWrite(is_small_txn));
+    rpcs.unary(method::Put, policy(Keys, Leader, KeyChanges, Normal), put).with(Special::SmallWrite(is_small_put));
+    rpcs.unary(method::DeleteRange, policy(Keys, Leader, KeyChanges, Normal), delete_range).with(Special::SmallWrite(is_small_delete));
+    rpcs.unary(method::Txn, policy(Keys, Leader, KeyChanges, Normal), txn).with(Special::SmallWrite(is_small_txn));
     rpcs.unary(method::Compact, policy(Admin, Leader, Always, Normal), compact);
 }
 
@@ -173,24 +167,18 @@ async fn compact_history(
     }
 
     // The events of the first readable revision keep their previous values, so compacting at a deletion would
-    // free nothing. PD's own records soon make the next revision.
-    if kv.quota().is_exceeded() {
+    // free nothing.
+    if kv.quota().is_low() {
+        if revision == newest {
+            session.writer.put(session.keys.health(COMPACTION_RECORD), "").await.map_err(errors::of_state)?;
+        }
         revision.0 += 1;
-        let _ = timeout(NEXT_REVISION_WAIT, kv.announced().wait_for(|now| now.revision >= revision)).await;
     }
     session.writer.compact(revision).await.map_err(errors::of_state)?;
     if asked.physical {
-        session.during(removed(kv)).await.map_err(errors::leader_changed)??;
+        session.during(kv.swept()).await.map_err(errors::leader_changed)?.map_err(errors::of_state)?;
     }
     Ok(Response::new(CompactionResponse { header: newest_header(&session) }))
-}
-
-/// Waits until this member has removed the versions that a compaction has made unreadable.
-async fn removed(kv: &state::Kv) -> Result<(), Status> {
-    while !kv.off_thread(|kv| kv.is_swept()).await.map_err(errors::of_state)? {
-        sleep(COMPACTION_PAUSE).await;
-    }
-    Ok(())
 }
 
 /// A write is small if its response carries no keys or values.

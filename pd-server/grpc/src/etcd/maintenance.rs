@@ -26,6 +26,9 @@ use crate::ranges::{self, signed};
 
 /// The version of etcd whose API this member offers.
 const ETCD_VERSION: &str = "3.5.0";
+/// A leader applies nothing while it copies its state, and soon loses its lease. So it copies no more than
+/// this, unless no other member can lead.
+const LEADER_COPY_BYTES_MAX: u64 = 4 << 20;
 
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.unary(method::Status, policy(Read, NamedLeader, Never, Normal), status);
@@ -44,7 +47,7 @@ async fn status(call: Call, _: Request<StatusRequest>) -> RpcResult<StatusRespon
     let bytes = bytes.map_err(|error| Status::unknown(error.to_string()))?;
     let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
     let mut errors = Vec::from_iter((raft.leader == 0).then(|| errors::NO_LEADER.to_owned()));
-    errors.extend(lack_of_space(pd).map(|_| format!("memberID:{} alarm:NOSPACE ", raft.id)));
+    errors.extend(lacks_space(pd).then(|| format!("memberID:{} alarm:NOSPACE ", raft.id)));
     Ok(Response::new(StatusResponse {
         header: Some(header(pd, pd.kv.revision())),
         version: ETCD_VERSION.to_owned(),
@@ -60,23 +63,28 @@ async fn status(call: Call, _: Request<StatusRequest>) -> RpcResult<StatusRespon
     }))
 }
 
-fn lack_of_space(pd: &Pd) -> Option<&'static str> {
-    let of_quota = "the keys and their history exceed the quota; delete keys and compact first";
-    let of_disk = pd.raft.disk_full().then_some("the member's disk is full");
-    of_disk.or_else(|| pd.kv.quota().is_exceeded().then_some(of_quota))
+fn lacks_space(pd: &Pd) -> bool {
+    pd.raft.disk_full() || pd.kv.quota().is_exceeded()
 }
 
-/// The alarm follows its cause, so disarming it only confirms that it has ended.
+/// The alarm follows its cause on this member, so disarming it only confirms that it has ended.
 async fn alarm(call: Call, request: Request<AlarmRequest>) -> RpcResult<AlarmResponse> {
-    let (pd, cause) = (call.pd(), lack_of_space(call.pd()));
+    let (pd, is_raised) = (call.pd(), lacks_space(call.pd()));
     let own = AlarmMember { member_id: pd.members.own().id.0, alarm: AlarmType::Nospace.into() };
-    match (request.into_inner().action(), cause) {
-        (AlarmAction::Activate, _) => Err(Status::failed_precondition("an alarm cannot be set by hand")),
-        (AlarmAction::Deactivate, Some(cause)) => {
+    match request.into_inner().action() {
+        AlarmAction::Activate => Err(Status::failed_precondition("an alarm cannot be set by hand")),
+        AlarmAction::Deactivate if is_raised => {
+            let cause = if pd.raft.disk_full() {
+                "the member's disk is full"
+            } else if pd.kv.off_thread(|kv| kv.is_swept()).await.map_err(errors::of_state)? {
+                "the keys and their history exceed the quota; delete keys and compact first"
+            } else {
+                "the last compaction is still removing old versions; try again later"
+            };
             Err(Status::failed_precondition(format!("the alarm stays, because {cause}")))
         }
-        (AlarmAction::Get | AlarmAction::Deactivate, _) => {
-            let alarms = Vec::from_iter(cause.map(|_| own));
+        AlarmAction::Get | AlarmAction::Deactivate => {
+            let alarms = Vec::from_iter(is_raised.then_some(own));
             Ok(Response::new(AlarmResponse { header: Some(header(pd, pd.kv.revision())), alarms }))
         }
     }
@@ -85,6 +93,15 @@ async fn alarm(call: Call, request: Request<AlarmRequest>) -> RpcResult<AlarmRes
 async fn defragment(call: Call, _: Request<DefragmentRequest>) -> RpcResult<DefragmentResponse> {
     let pd = call.pd();
     pd.leadership.wait_for_leader().await.ok_or_else(|| errors::no_leader(()))?;
+    pd.kv.swept().await.map_err(errors::of_state)?;
+    let copied = pd.kv.off_thread(|kv| kv.bytes_to_defragment()).await.map_err(errors::of_state)?;
+    if copied.is_some_and(|bytes| bytes > LEADER_COPY_BYTES_MAX)
+        && let Err(TransferError::NotTaken(reason)) = pd.membership.transfer(None).await
+    {
+        return Err(Status::failed_precondition(format!(
+            "defragmenting the leader would stop timestamps, and no other member has taken over: {reason}"
+        )));
+    }
     if !pd.kv.defragment().await {
         return Err(Status::resource_exhausted(
             "cannot copy the keys and their history; check the member's free disk space and its log",

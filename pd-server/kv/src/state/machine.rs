@@ -38,6 +38,8 @@ const SWEEP_KEYS_MAX: usize = 10_000;
 const SWEEP_KEYS_PER_WRITE: usize = 4;
 /// Time without writes for which compaction may remove one more key. The removal takes about a tenth of it.
 const SWEEP_KEY_TIME: Duration = Duration::from_micros(50);
+/// An urgent removal takes half of the time instead, but holds up the next entry for no longer than this.
+const URGENT_SWEEP_MAX: Duration = Duration::from_millis(125);
 
 /// How far ahead of the wall clock a bound is raised. A leader that is cut off can give out timestamps for at
 /// most this long.
@@ -278,11 +280,21 @@ impl Machine {
     /// of the history, it removes all earlier versions of that key, and the write itself if it is a deletion.
     /// This is not part of the replicated state, so members may have got to different points.
     fn sweep(&mut self) -> Result<(), KvError> {
-        let compacted = self.tables.compacted();
         let idle = std::mem::replace(&mut self.swept, Instant::now()).elapsed();
         let by_time = (idle.as_nanos() / SWEEP_KEY_TIME.as_nanos()) as usize;
         let by_writes = std::mem::take(&mut self.unswept_writes) * SWEEP_KEYS_PER_WRITE;
-        let most = by_time.clamp(SWEEP_KEYS_MIN, SWEEP_KEYS_MAX).max(by_writes);
+        self.sweep_keys(by_time.clamp(SWEEP_KEYS_MIN, SWEEP_KEYS_MAX).max(by_writes))?;
+        while self.swept_before < self.tables.compacted()
+            && self.swept.elapsed() < URGENT_SWEEP_MAX.min(idle / 2)
+            && self.shared.is_sweep_urgent()
+        {
+            self.sweep_keys(SWEEP_KEYS_MAX / 10)?;
+        }
+        Ok(())
+    }
+
+    fn sweep_keys(&mut self, most: usize) -> Result<(), KvError> {
+        let compacted = self.tables.compacted();
         if compacted <= self.swept_before {
             return Ok(());
         }

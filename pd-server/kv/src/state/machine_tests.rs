@@ -483,6 +483,21 @@ fn compaction_frees_what_no_reader_can_see_and_no_snapshot_misses_it() {
 }
 
 #[test]
+fn the_sweep_is_urgent_while_a_caller_waits_or_the_quota_is_exceeded() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+    put(&mut machine, 1, "k", "v");
+    wait(async {
+        let mut waiting = std::pin::pin!(view.swept());
+        let is_pending = futures::poll!(&mut waiting).is_pending();
+        assert_eq!(machine.shared.is_sweep_urgent(), is_pending);
+    });
+    assert!(!machine.shared.is_sweep_urgent());
+    view.set_quota(1);
+    assert!(machine.shared.is_sweep_urgent());
+}
+
+#[test]
 fn a_torn_snapshot_leaves_the_old_state() {
     let dir = tempfile::tempdir().unwrap();
     let (mut source, _) = Machine::open(dir.path().join("a"), &Arc::default()).unwrap();

@@ -73,7 +73,6 @@ const CATCH_UP_MAX: Duration = raft_core::STALL_LIMIT;
 pub struct Kv {
     view: StateView,
     raft: raft_core::Handle,
-    quota_bytes: u64,
     times: Arc<Times>,
     display_reads: Arc<Semaphore>,
 }
@@ -172,17 +171,8 @@ impl Deref for Kv {
 
 impl Kv {
     pub fn new(view: StateView, raft: raft_core::Handle, quota_bytes: u64) -> Self {
-        Self {
-            view,
-            raft,
-            quota_bytes,
-            times: Arc::default(),
-            display_reads: Arc::new(Semaphore::new(DISPLAY_READS_MAX)),
-        }
-    }
-
-    pub fn quota(&self) -> Quota {
-        self.quota_of(self.quota_bytes)
+        view.set_quota(quota_bytes);
+        Self { view, raft, times: Arc::default(), display_reads: Arc::new(Semaphore::new(DISPLAY_READS_MAX)) }
     }
 
     /// Call it before another program adds data. Deletions and PD's own records are exempt.

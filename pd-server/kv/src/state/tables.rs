@@ -17,10 +17,12 @@ use super::cache::{Cache, OVERHEAD_BYTES};
 use super::cached_ranges::RangeKeys;
 use super::layout::{self, KeyVersion, MarkRecord, Position, Presence};
 use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
-use super::usage::Usage;
+use super::usage::{FILE_FACTOR, Usage};
 
 /// Memory for cached pages of the map. It is several times as large as the whole state of PD.
 const CACHE_BYTES: usize = 128 << 20;
+/// A defragmentation that gains less is not worth holding up the entries.
+const GAIN_MIN: u64 = 8 << 20;
 
 /// Most versions of one key that a scan reads one by one. Then it looks up the newest one directly, which
 /// costs as much as reading several versions. Most keys have few versions.
@@ -152,6 +154,13 @@ impl Tables {
 
     pub(super) fn bytes_on_disk(&self) -> io::Result<u64> {
         self.map.bytes_on_disk()
+    }
+
+    /// The bytes in use, if a copy of them would be much smaller than the file.
+    pub(super) fn bytes_to_defragment(&self) -> io::Result<Option<u64>> {
+        let used = self.usage.total();
+        // Files grow by doubling, so even a fresh one can be twice as long as it needs to be.
+        Ok((self.bytes_on_disk()? > 2 * FILE_FACTOR * used + GAIN_MIN).then_some(used))
     }
 
     /// The newest version of a key before the revision of a write. Earlier writes of the same transaction do

@@ -35,6 +35,11 @@ impl Quota {
     pub fn is_exceeded(self) -> bool {
         self.used > self.limit
     }
+
+    /// This includes an exceeded quota.
+    pub fn is_low(self) -> bool {
+        self.used > self.limit / 2
+    }
 }
 
 #[derive(Default)]

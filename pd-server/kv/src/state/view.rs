@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use api::HandedBack;
 use arc_swap::ArcSwap;
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 use pd_limits::REVISION_BYTES_MAX;
 use raft_core::{Durations, Tally};
 use tokio::sync::{oneshot, watch};
+use tokio::time::sleep;
 
 use super::hash::{self, StateHash};
 use super::history::{HistoryQuery, check_history};
@@ -21,6 +23,8 @@ use super::usage::Quota;
 use super::watchers::{Registration, WatchPosition, Watchers};
 use super::{KvError, WATCH_BYTES_MAX, WatchBatch, off_thread};
 use crate::keys;
+
+const SWEPT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Data that the machine shares with its readers.
 pub(super) struct SharedTables {
@@ -38,6 +42,10 @@ pub(super) struct SharedTables {
     phase: watch::Sender<Phase>,
     pub(super) flushes: Durations,
     space: Arc<Space>,
+    /// `quota-backend-bytes`.
+    quota_bytes: AtomicU64,
+    /// Each caller that waits in [`StateView::swept`] holds a clone.
+    sweep_waiters: Arc<()>,
     /// The callers that wait in [`StateView::defragment`].
     pub(super) defragmentations: Mutex<Vec<oneshot::Sender<bool>>>,
 }
@@ -92,6 +100,8 @@ impl SharedTables {
             phase: watch::Sender::default(),
             flushes: Durations::default(),
             space,
+            quota_bytes: AtomicU64::new(u64::MAX),
+            sweep_waiters: Arc::default(),
             defragmentations: Mutex::default(),
         };
         shared.announce(0);
@@ -142,6 +152,16 @@ impl SharedTables {
         self.phase.send_if_modified(|known| std::mem::replace(known, phase) != *known);
         self.cluster_id.store(id, Ordering::Release);
         Ok(())
+    }
+
+    fn quota(&self) -> Quota {
+        let used = self.tables.load().usage.total();
+        Quota::new(used, self.quota_bytes.load(Ordering::Relaxed), self.space.free().bytes)
+    }
+
+    /// Whether a caller or a rejected writer waits for the removal of old versions.
+    pub(super) fn is_sweep_urgent(&self) -> bool {
+        Arc::strong_count(&self.sweep_waiters) > 1 || self.quota().is_exceeded()
     }
 
     pub(super) fn is_handed_back(&self) -> bool {
@@ -309,6 +329,18 @@ impl StateView {
         Ok(oldest.is_none_or(|(at, _)| at.revision >= tables.compacted()))
     }
 
+    /// Waits until [`Self::is_swept`] holds. Meanwhile, this member removes the versions faster.
+    pub async fn swept(&self) -> Result<(), KvError> {
+        let _waiting = Arc::clone(&self.shared.sweep_waiters);
+        loop {
+            let view = self.clone();
+            if off_thread(move || view.is_swept()).await? {
+                return Ok(());
+            }
+            sleep(SWEPT_POLL_INTERVAL).await;
+        }
+    }
+
     /// Computes a checksum of the history up to `revision`, or up to the newest one. Members with the same
     /// history have the same checksum. Reads the whole state.
     pub fn hash(&self, revision: Option<Revision>) -> Result<StateHash, KvError> {
@@ -339,8 +371,17 @@ impl StateView {
         Ok(self.shared.tables.load().bytes_on_disk()?)
     }
 
-    pub(super) fn quota_of(&self, configured: u64) -> Quota {
-        Quota::new(self.shared.tables.load().usage.total(), configured, self.shared.space.free().bytes)
+    pub(super) fn set_quota(&self, bytes: u64) {
+        self.shared.quota_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub fn quota(&self) -> Quota {
+        self.shared.quota()
+    }
+
+    /// How many bytes [`Self::defragment`] would copy now. `None` if it would leave the file as it is.
+    pub fn bytes_to_defragment(&self) -> Result<Option<u64>, KvError> {
+        Ok(self.shared.tables.load().bytes_to_defragment()?)
     }
 
     /// The prefix whose keys and history take a large part of the bytes, with their number.

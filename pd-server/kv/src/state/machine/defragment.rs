@@ -9,8 +9,6 @@ use tracing::{info, warn};
 use super::Machine;
 use crate::state::usage::FILE_FACTOR;
 
-/// A smaller gain is not worth holding up the entries.
-const GAIN_MIN: u64 = 8 << 20;
 /// The Raft log needs some of the disk meanwhile.
 const SPARE_BYTES: u64 = 64 << 20;
 
@@ -26,11 +24,10 @@ impl Machine {
             return Ok(());
         }
 
-        let (before, needed) = (self.tables.bytes_on_disk()?, FILE_FACTOR * self.tables.usage.total());
-        // Files grow by doubling, so even a fresh one can be twice as long as it needs to be.
-        let is_worthwhile = before > 2 * needed + GAIN_MIN;
-        let is_done =
-            !is_worthwhile || self.space.free().bytes > needed + SPARE_BYTES && self.defragment()?;
+        let is_done = match self.tables.bytes_to_defragment()? {
+            Some(used) => self.space.free().bytes > FILE_FACTOR * used + SPARE_BYTES && self.defragment()?,
+            None => true,
+        };
         for caller in asked {
             let _ = caller.send(is_done);
         }

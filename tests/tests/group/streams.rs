@@ -8,14 +8,19 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use hyper::Method;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::keyspacepb::WatchKeyspacesRequest;
+use proto::keyspacepb::keyspace_client::KeyspaceClient;
 use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::pdpb::pd_client::PdClient;
 use proto::resource_manager::TokenBucketsRequest;
 use proto::resource_manager::resource_manager_client::ResourceManagerClient;
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest};
+use proto::v3lockpb::LockRequest;
+use proto::v3lockpb::lock_client::LockClient;
 use proto::{etcdserverpb as etcd, meta_storagepb as meta, pdpb};
 use serde_json::json;
 use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
@@ -26,28 +31,35 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use crate::survivor::until;
 
 const KEY: &str = "/global/config/watched";
+/// How long a follower may hold a forwarded call once it knows a new leader. It needs 200 ms, whereas its
+/// ping to a frozen leader would end the call with the same error after 6 s.
+const ENDED_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum LongCall {
     EtcdWatch,
     MetaWatch,
     ConfigWatch,
+    KeyspaceWatch,
     Renewals,
     Observation,
     Campaign,
+    Lock,
     Tokens,
     Heartbeats,
     Timestamps,
 }
 
 /// Each call, and the error for which its client looks when a member that still runs ends it.
-const CALLS: [(LongCall, &str); 9] = [
+const CALLS: [(LongCall, &str); 11] = [
     (LongCall::EtcdWatch, "etcdserver: no leader"),
     (LongCall::MetaWatch, "not leader"),
     (LongCall::ConfigWatch, "not leader"),
+    (LongCall::KeyspaceWatch, "not leader"),
     (LongCall::Renewals, "etcdserver: leader changed"),
     (LongCall::Observation, "etcdserver: leader changed"),
     (LongCall::Campaign, "etcdserver: leader changed"),
+    (LongCall::Lock, "etcdserver: leader changed"),
     (LongCall::Tokens, "not leader"),
     (LongCall::Heartbeats, "not leader"),
     (LongCall::Timestamps, "not leader"),
@@ -91,6 +103,15 @@ async fn campaign(member: Channel, lease: i64) -> Result<(), Status> {
     ElectionClient::new(member).campaign(request).await.map(drop)
 }
 
+/// Joins the queue of [`campaign`].
+async fn lock(member: Channel, lease: i64) -> Result<(), Status> {
+    LockClient::new(member).lock(LockRequest { name: "owner".into(), lease }).await.map(drop)
+}
+
+async fn known_leader(member: &Channel) -> Result<u64> {
+    Ok(MaintenanceClient::new(member.clone()).status(etcd::StatusRequest {}).await?.get_ref().leader)
+}
+
 /// Writes [`KEY`], and returns the revision.
 async fn put(member: &Channel) -> Result<i64> {
     eventually("a write", TIMEOUT, async || {
@@ -105,6 +126,7 @@ async fn put(member: &Channel) -> Result<i64> {
 impl LongCall {
     async fn open(self, at: Channel, leader: &str, cluster_id: u64) -> Result<Responses> {
         let mut pd = PdClient::new(at.clone());
+        let header = Some(pdpb::RequestHeader { cluster_id, ..Default::default() });
         let mut opened = match self {
             Self::EtcdWatch => {
                 let create = etcd::WatchCreateRequest { key: KEY.into(), ..Default::default() };
@@ -120,13 +142,19 @@ impl LongCall {
             Self::ConfigWatch => {
                 responses(pd.watch_global_config(pdpb::WatchGlobalConfigRequest::default()).await?)
             }
+            Self::KeyspaceWatch => {
+                responses(KeyspaceClient::new(at).watch_keyspaces(WatchKeyspacesRequest { header }).await?)
+            }
             Self::Renewals => responses(LeaseClient::new(at).lease_keep_alive(stream::pending()).await?),
             Self::Observation => {
                 responses(ElectionClient::new(at).observe(LeaderRequest { name: "owner".into() }).await?)
             }
-            Self::Campaign => {
+            Self::Campaign | Self::Lock => {
                 let id = new_lease(&at, 600).await?;
-                let waiting = tokio::spawn(campaign(at.clone(), id));
+                let waiting = match self {
+                    Self::Lock => tokio::spawn(lock(at.clone(), id)),
+                    _ => tokio::spawn(campaign(at.clone(), id)),
+                };
                 eventually("a place in the queue", TIMEOUT, async || {
                     let request = etcd::LeaseTimeToLiveRequest { id, keys: true };
                     let found = LeaseClient::new(at.clone()).lease_time_to_live(request).await?;
@@ -141,12 +169,14 @@ impl LongCall {
             }
             Self::Heartbeats => responses(pd.region_heartbeat(addressed(leader, stream::pending())?).await?),
             Self::Timestamps => {
-                let header = Some(pdpb::RequestHeader { cluster_id, ..Default::default() });
                 let request = pdpb::TsoRequest { header, count: 1, ..Default::default() };
                 responses(pd.tso(addressed(leader, kept_open(request))?).await?)
             }
         };
-        if matches!(self, Self::EtcdWatch | Self::Observation | Self::Tokens | Self::Timestamps) {
+        if matches!(
+            self,
+            Self::EtcdWatch | Self::KeyspaceWatch | Self::Observation | Self::Tokens | Self::Timestamps
+        ) {
             opened.next().await.context("no first response")??;
         }
         Ok(opened)
@@ -155,7 +185,9 @@ impl LongCall {
     fn survives(self, failover: Failover, is_direct: bool) -> bool {
         match self {
             Self::EtcdWatch if !is_direct => true,
-            Self::EtcdWatch | Self::MetaWatch | Self::ConfigWatch => is_direct && failover != Failover::Kill,
+            Self::EtcdWatch | Self::MetaWatch | Self::ConfigWatch | Self::KeyspaceWatch => {
+                is_direct && failover != Failover::Kill
+            }
             _ => false,
         }
     }
@@ -190,16 +222,25 @@ async fn check_calls(failover: Failover) -> Result<()> {
     campaign(follower.clone(), new_lease(&follower, 600).await?).await?;
     let mut open = Vec::new();
     for (at, is_direct) in [(follower.clone(), false), (channel(&cluster, leader)?, true)] {
-        for (call, error) in CALLS {
+        // No member forwards a watch of keyspaces.
+        for (call, error) in
+            CALLS.into_iter().filter(|(call, _)| is_direct || *call != LongCall::KeyspaceWatch)
+        {
             open.push((call, is_direct, error, call.open(at.clone(), &url, cluster_id).await?));
         }
     }
 
+    let former = known_leader(&follower).await?;
     match failover {
         Failover::Transfer => until(cluster.member(leader), "member leader resign", "Success").await?,
         Failover::Kill => cluster.member(leader).kill()?,
         Failover::Freeze => cluster.member(leader).process().pause()?,
     }
+    eventually("a new leader", TIMEOUT, async || {
+        ensure!(![0, former].contains(&known_leader(&follower).await?));
+        Ok(())
+    })
+    .await?;
     // The write comes last, because a watch may still deliver it before it ends.
     open.sort_by_key(|(call, is_direct, ..)| (call.survives(failover, *is_direct), *is_direct));
     for (call, is_direct, error, mut responses) in open {
@@ -210,7 +251,13 @@ async fn check_calls(failover: Failover) -> Result<()> {
         if survives {
             put(&follower).await?;
         }
-        let next = timeout(TIMEOUT, responses.next()).await;
+        if survives && call == LongCall::KeyspaceWatch {
+            let route =
+                format!("{}/pd/api/v2/keyspaces/DEFAULT/config", cluster.endpoints()[(leader + 1) % 3]);
+            http::by_leader(Method::PATCH, &route, r#"{"config": {"changed": "yes"}}"#).await?;
+        }
+        let next =
+            timeout(if is_direct || survives { TIMEOUT } else { ENDED_WITHIN }, responses.next()).await;
         let is_right = match &next {
             Ok(Some(Ok(()))) => survives,
             Ok(Some(Err(_))) if is_direct && failover == Failover::Kill => true,
@@ -219,7 +266,6 @@ async fn check_calls(failover: Failover) -> Result<()> {
                 status.message().contains(error)
             }
             Ok(Some(Err(status))) => {
-                // After a freeze, a broken connection would mean that the call has waited for a ping.
                 let is_broken =
                     failover == Failover::Kill && status.message().contains("previous leader failure");
                 let is_known = is_broken || status.message().contains(error);

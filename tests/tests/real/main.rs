@@ -25,3 +25,4 @@ mod store_faults;
 mod switch;
 mod tiup;
 mod tools;
+mod two_sites;

@@ -211,7 +211,7 @@ codes! {
         "15 to 23 min after this PD leader saw the store of the Region's leader restart or disappear, unless the Region has reported since. Silence alone proves nothing, because an idle Region sends no heartbeat for hours.",
         "Look for failed elections in the logs of its stores, which `pd-ctl why region ID` lists, and restart any store that hangs. If most of its replicas have damaged Raft logs, run `pd-ctl unsafe remove-failed-stores --auto-detect`.";
     DrWritesBlocked, "DR_WRITES_BLOCKED", Down, "Writes wait for a data centre",
-        "With [DR Auto-Sync](two-data-centres.md), some Regions have a quorum but accept no writes, because they have a working voter in only one data centre.",
+        "With [DR Auto-Sync](two-data-centres.md), some Regions accept no writes although most of their voters work, because those are all in one data centre, or because some are in a frozen DR.",
         "As soon as those voters count as disconnected, until the stores have learned the state `async`.",
         "Bring the named stores back, or wait until PD continues without them. To end the wait early, lower `wait-store-timeout`.";
     RegionShort, "REGION_SHORT", Degraded, "Regions have too few replicas",
@@ -307,8 +307,8 @@ codes! {
         "Immediately for all stores, which is normal while the only store of a cluster restarts. For other evictions, after 1 h without a hold.",
         "Unless a tool is still restarting stores, run `pd-ctl scheduler config evict-leader-scheduler delete-store ID` for each store. `pd-ctl scheduler config evict-leader-scheduler` lists them.";
     DrOutOfSync, "DR_OUT_OF_SYNC", Attention, "The data centres are not in sync",
-        "The two data centres of `dr-auto-sync` are not in sync. If the primary is lost now, the secondary may lack acknowledged writes.",
-        "Whenever the replication state is not `sync`.",
+        "PD cannot promise that the secondary data centre of `dr-auto-sync` has all acknowledged writes if the primary is lost now.",
+        "Whenever the replication state is not `sync`, and in the middle of a swap of the roles.",
         "Start the stores in the secondary data centre, check the network between the two, and end your holds. Delete a store that is lost for good. They then [synchronize automatically](two-data-centres.md).";
     NotBootstrapped, "NOT_BOOTSTRAPPED", Attention, "The cluster is empty",
         "No store has bootstrapped this cluster yet.",

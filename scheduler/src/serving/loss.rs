@@ -28,6 +28,10 @@ pub struct StoreLoss {
     pub blocked: u64,
     /// Regions that would lose the last learner of a rule.
     pub without_learners: u64,
+    /// Regions that would keep working voters only in DR, which is not always up to date.
+    pub only_in_dr: u64,
+    /// None of the stores sends heartbeats.
+    pub have_failed: bool,
     /// The other stores that send no heartbeats.
     pub also_silent: Vec<StoreId>,
 }
@@ -56,6 +60,9 @@ impl Serving {
             loss.on_stopping_stores +=
                 u64::from(has_quorum && !needs.are_met(Purpose::Quorum, left - stopping));
             loss.blocked += u64::from(has_quorum && self.writes_need_two_sites() && loses(Purpose::TwoSites));
+            let in_dr = region.that(|it| self.sites.as_ref().is_some_and(|s| s.dr.contains(&it.peer.store)));
+            let copies = left & region.that(|it| is_copy(it.peer));
+            loss.only_in_dr += u64::from(!copies.is_empty() && (copies - in_dr).is_empty());
             loss.without_learners += u64::from(loses(Purpose::Learners) || loses(Purpose::OnlyLearner));
 
             let list = if healthy == 0 { &mut loss.named } else { &mut others };
@@ -68,6 +75,8 @@ impl Serving {
         loss.named.truncate(NAMED_MAX);
         let silent =
             self.stores.iter().filter(|(id, it)| it.status.health.is_silent() && !stores.contains(id));
-        StoreLoss { also_silent: silent.map(|(id, _)| *id).collect(), ..loss }
+        let has_failed = |id| self.stores.get(id).is_some_and(|it| it.status.health.is_silent());
+        let have_failed = stores.iter().all(has_failed);
+        StoreLoss { also_silent: silent.map(|(id, _)| *id).collect(), have_failed, ..loss }
     }
 }

@@ -22,7 +22,9 @@ pub struct Sites {
 pub struct SiteCensus {
     /// Regions with a quorum that have a working voter in only one data centre.
     pub waiting: u64,
-    /// The stores for which they wait.
+    /// Regions that would have a quorum if DR were not frozen.
+    pub frozen_out: u64,
+    /// The stores for which the Regions of both kinds wait.
     pub awaited: BTreeSet<StoreId>,
     /// For how long the first of them has been out of reach, in ms.
     pub waited_ms: u64,
@@ -102,15 +104,18 @@ impl Serving {
             u64::from(needs.iter().any(|it| it.purpose == Purpose::TwoSites && it.spare(working) == 0));
         census.voting.extend((voters & running).pick(&region.all).map(|it| it.peer.store));
 
-        if has_quorum(working) && !spans(working) {
-            census.waiting += 1;
-            let unmet = needs.iter().filter(|it| it.purpose == Purpose::TwoSites && it.spare(working) < 0);
-            for need in unmet {
-                let missing = || (need.among - working).pick(&region.all);
-                census.awaited.extend(missing().map(|it| it.peer.store));
-                let waited_ms = missing().map(|it| self.out_of_reach_ms(it)).min().unwrap_or(0);
-                census.waited_ms = census.waited_ms.max(waited_ms);
-            }
+        let unlisted = region.that(|it| it.is_unlisted);
+        let (count, lacking, left) = match (has_quorum(working), has_quorum(working - unlisted)) {
+            (true, false) => (&mut census.frozen_out, Purpose::Quorum, working - unlisted),
+            (true, true) if !spans(working) => (&mut census.waiting, Purpose::TwoSites, working),
+            (true | false, _) => return,
+        };
+        *count += 1;
+        for need in needs.iter().filter(|it| it.purpose == lacking && it.spare(left) < 0) {
+            let missing = || (need.among - working).pick(&region.all);
+            census.awaited.extend(missing().map(|it| it.peer.store));
+            let waited_ms = missing().map(|it| self.out_of_reach_ms(it)).min().unwrap_or(0);
+            census.waited_ms = census.waited_ms.max(waited_ms);
         }
     }
 

@@ -54,6 +54,8 @@ pub struct DrStatus {
     pub uninformed: Vec<u64>,
     /// `primary` and `dr` have the same value, as they do in the middle of a swap.
     pub has_one_name: bool,
+    /// The time at which DR last had all writes, if that is known and past.
+    pub last_sync: Option<String>,
 }
 
 /// The state in the form of tikv/pd.
@@ -289,6 +291,7 @@ impl DrLeader {
             wait_store_timeout: config.wait_store_timeout.0,
             uninformed: uninformed.iter().map(|store| store.0).collect(),
             has_one_name: config.primary == config.dr,
+            last_sync: stored.last_sync,
         })));
         Ok(took)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use input::number_text::count;
-use scheduler::{StoreId, StoreLoss};
+use scheduler::{DrState, StoreId, StoreLoss};
 
 use crate::{CallError, Cluster, store_names};
 
@@ -16,8 +16,17 @@ impl Cluster {
         let members = self.hosts().check(stores, &BTreeSet::new());
         let members =
             members.map(|lost| format!("; without the hosts, PD loses its quorum, because {}", lost.reason));
-        let effect = effect(&loss) + &members.unwrap_or_default();
+        let lag = self.dr_lag().filter(|_| loss.only_in_dr > 0);
+        let effect = effect(&loss) + &lag.unwrap_or_default() + &members.unwrap_or_default();
         Ok((loss, effect))
+    }
+
+    /// DR's replicas can look healthy although they lack acknowledged writes.
+    fn dr_lag(&self) -> Option<String> {
+        let status =
+            self.dr_status().filter(|it| matches!(it.state, DrState::Async | DrState::SyncRecover))?;
+        let writes = status.last_sync.as_ref().map(|time| format!("the writes since {time}"));
+        Some(format!("; DR may lack {}", writes.as_deref().unwrap_or("acknowledged writes")))
     }
 }
 

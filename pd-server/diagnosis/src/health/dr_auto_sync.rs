@@ -15,7 +15,17 @@ fn blocked(status: &DrStatus, now_ms: u64) -> Option<Check> {
     let census = &status.census;
     let awaited = || store_names(&Vec::from_iter(census.awaited.iter().map(|store| store.0)));
     let regions = count(census.waiting, "region");
+    let timeout_ms = u64::try_from(status.wait_store_timeout.as_millis()).unwrap_or(u64::MAX);
+    let left = duration(timeout_ms.saturating_sub(census.waited_ms).max(1_000));
     let (summary, outlook) = match status.state {
+        _ if census.frozen_out > 0 => (
+            format!(
+                "without {}, the quorum of {} needs DR, which is frozen",
+                awaited(),
+                count(census.frozen_out, "region")
+            ),
+            format!("PD lets DR take part again in {left}"),
+        ),
         DrState::AsyncWait => (
             "all writes wait until the primary's stores have learned that DR is lost".to_owned(),
             "that takes up to three heartbeats of each store, usually 30 s".to_owned(),
@@ -26,19 +36,13 @@ fn blocked(status: &DrStatus, now_ms: u64) -> Option<Check> {
             format!("writes to {regions} may still wait on {}", store_names(&status.uninformed)),
             "each store learns the state async with its next heartbeat".to_owned(),
         ),
-        DrState::Sync | DrState::SyncRecover => {
-            let timeout_ms = u64::try_from(status.wait_store_timeout.as_millis()).unwrap_or(u64::MAX);
-            let left = duration(timeout_ms.saturating_sub(census.waited_ms).max(1_000));
-            (
-                format!("writes to {regions} need both data centres, and wait for {}", awaited()),
-                format!(
-                    "PD starts the change to async in {left}, and writes usually resume within 30 s of that"
-                ),
-            )
-        }
+        DrState::Sync | DrState::SyncRecover => (
+            format!("writes to {regions} need both data centres, and wait for {}", awaited()),
+            format!("PD starts the change to async in {left}, and writes usually resume within 30 s of that"),
+        ),
     };
     Some(Check {
-        count: census.waiting.max(1),
+        count: if census.frozen_out > 0 { census.frozen_out } else { census.waiting.max(1) },
         since_ms: Some(now_ms.saturating_sub(census.waited_ms)),
         oldest_ms: Some(census.waited_ms),
         outlook: Some(outlook),

@@ -17,7 +17,12 @@ impl HealthMonitor {
             1_000.. => String::new(),
             share => format!("; only {} % of the regions are known so far", share / 10),
         };
-        let fail = if stores.len() == 1 { "fails" } else { "fail" };
+        let fail = match (loss.have_failed, stores.len()) {
+            (false, 1) => "fails now",
+            (false, _) => "fail now",
+            (true, 1) => "does not return",
+            (true, _) => "do not return",
+        };
         Some(StoreLoss {
             as_of_ms: now_ms(),
             heard_permille,
@@ -28,7 +33,7 @@ impl HealthMonitor {
             on_one_replica: loss.on_one_replica,
             without_majority: loss.without_majority,
             named: loss.named.iter().map(|region| region.0).collect(),
-            summary: format!("if {} {fail} now, {effect}{unheard}", store_names(stores)),
+            summary: format!("if {} {fail}, {effect}{unheard}", store_names(stores)),
         })
     }
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::model::{DownPeer, PeerRole};
-use crate::serving::{Needs, PeerSet};
-use crate::{Absence, DrOrder, DrState, DrView, KeyRange, Purpose, Sites};
+use crate::{Absence, DrOrder, DrState, DrView, KeyRange, PlacementRule, PlacementRules, Sites, TargetRole};
 
 fn ids(stores: &[u64]) -> BTreeSet<StoreId> {
     stores.iter().copied().map(StoreId).collect()
@@ -16,11 +15,15 @@ impl Scene {
         self.planner.serving(self.now).check_stop(&ids(&[store]), 0).named.pop().map(|it| it.absent[0])
     }
 
+    fn with_dr(&self, order: &DrOrder, dr: &[u64]) -> crate::Serving {
+        let of_stores = (1..=4).map(|id| (StoreId(id), usize::from(dr.contains(&id)))).collect();
+        let sites = Sites { of_stores, dr: ids(dr), available: order.available.clone(), ..Sites::default() };
+        self.planner.serving(self.now).with_sites(Some(sites))
+    }
+
     /// The order that follows if these stores are DR, and all stores have confirmed.
     fn after(&self, order: &DrOrder, dr: &[u64]) -> DrOrder {
-        let of_stores = (1..=4).map(|id| (StoreId(id), usize::from(dr.contains(&id)))).collect();
-        let sites = Sites { of_stores, dr: ids(dr), ..Sites::default() };
-        let census = self.planner.serving(self.now).with_sites(Some(sites)).census(60_000);
+        let census = self.with_dr(order, dr).census(60_000);
         order.next(&DrView { census, confirmed: ids(&self.stores), may_recover: true, is_recovered: true })
     }
 }
@@ -48,12 +51,35 @@ fn a_store_must_not_stop_while_the_other_two_cannot_reach_each_other() {
 
 #[test]
 fn one_of_several_learners_must_work() {
-    let mut peers = report(1, "", "", (5, 5), &[1, 2, 3]).meta.peers;
-    peers[1..].iter_mut().for_each(|peer| peer.role = PeerRole::Learner);
-    let on = |stores: &[u64]| PeerSet::of(&peers, |peer| stores.contains(&peer.store.0));
-    let mut needs = Needs::of(peers.iter().copied());
-    needs.add_learners(on(&[2, 3]), 2);
-    assert!(needs.are_met(Purpose::Learners, on(&[1, 3])) && !needs.are_met(Purpose::Learners, on(&[1])));
+    let mut scene = Scene::new(3, 1);
+    scene.reports[0] = report(1, "", "", (6, 6), &[1, 2, 3]);
+    scene.reports[0].meta.peers[1..].iter_mut().for_each(|peer| peer.role = PeerRole::Learner);
+    let rules = vec![
+        PlacementRule::new("pd", "default", TargetRole::Voter, 1),
+        PlacementRule::new("tiflash", "table", TargetRole::Learner, 2),
+    ];
+    scene.planner.handle_rules(scene.now, PlacementRules::new(rules, Vec::new()).unwrap());
+    scene.beat_regions();
+    let verdict = |stores| scene.planner.serving(scene.now).check_stop(&ids(stores), 10);
+    assert!(verdict(&[2]).is_safe() && !verdict(&[2, 3]).may_hold());
+    assert_eq!(verdict(&[2, 3]).batch, [StoreId(2)]);
+}
+
+#[test]
+fn a_frozen_dr_that_costs_a_quorum_is_counted_before_it_thaws() {
+    let mut scene = Scene::new(3, 2);
+    let frozen = DrOrder { state: DrState::Async, available: ids(&[1, 2]) };
+    assert_eq!(scene.with_dr(&frozen, &[3]).census(60_000).frozen_out, 0);
+    scene.stores = vec![1, 3];
+    scene.pass(30);
+    let census = scene.with_dr(&frozen, &[3]).census(60_000);
+    assert_eq!((census.frozen_out, census.needing_dr, census.awaited), (2, 0, ids(&[2])));
+}
+
+#[test]
+fn a_loss_counts_the_regions_that_only_dr_would_have() {
+    let serving = Scene::new(3, 2).with_dr(&DrOrder::open(DrState::Async), &[3]);
+    assert_eq!([&[1][..], &[1, 2]].map(|lost| serving.loss_of(&ids(lost)).only_in_dr), [0, 2]);
 }
 
 #[test]

@@ -93,6 +93,7 @@ fn statuses() -> [Health; 15] {
             wait_store_timeout: Duration::from_secs(60),
             uninformed: Vec::new(),
             has_one_name: false,
+            last_sync: None,
         })),
         ..whole()
     };

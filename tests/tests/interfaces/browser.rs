@@ -85,7 +85,7 @@ async fn a_lost_zone_of_100_stores_is_obvious_on_the_first_screen() -> Result<()
     let url = format!("{}/pd/api/v2/health", cluster.endpoints()[0]);
     eventually("all stores and Regions", 3 * TIMEOUT, async || {
         let health = http::get_json(&url).await?;
-        ensure!(health["survives"] == "the loss of any one zone, but of no PD member", "{health}");
+        ensure!(health["survives"] == "the loss of any one zone, but not of a PD member", "{health}");
         Ok(())
     })
     .await?;

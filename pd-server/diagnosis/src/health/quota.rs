@@ -12,7 +12,7 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
     let Quota { used, limit, is_lowered } = member.quota;
     let (code, effect) = match member.quota.is_exceeded() {
         true => (Code::QuotaExceeded, ", so other programs cannot write keys"),
-        false if used > limit / 2 => (Code::QuotaLow, ""),
+        false if member.quota.is_low() => (Code::QuotaLow, ""),
         false => return None,
     };
     let source =

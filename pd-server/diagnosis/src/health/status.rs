@@ -153,7 +153,7 @@ fn survives(cluster: &ClusterPart, member: &MemberPart) -> Option<String> {
     // PD does not know where its members are, so it says how many may be among the losses.
     let members = match spare_voters(member) {
         _ if member.shadow.is_some() => String::new(),
-        0 => ", but of no PD member".to_owned(),
+        0 => ", but not of a PD member".to_owned(),
         spare => format!(" and {}", count(spare as u64, "PD member")),
     };
     let may_pause = dr.is_some_and(|it| it.census.fragile > 0 || *survives != Survives::Store);
@@ -405,8 +405,7 @@ fn lagging(member: &MemberPart) -> Option<Check> {
 /// Members that respond, but wait for their log or their state machine.
 fn stalled(member: &MemberPart) -> Option<Check> {
     let names = &member.stalled;
-    let how =
-        |name| format!("{name} has been waiting for its disk for more than 1 s, so that is slow or hanging");
+    let how = |name| format!("the disk of {name} is slow or hanging: its writes have waited more than 1 s");
     let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
     of_members(Code::MemberLagging, summary, names, "pd-ctl member")
 }

@@ -273,7 +273,7 @@ fn a_member_that_responds_and_does_not_follow_needs_attention() {
 
 #[test]
 fn a_member_that_does_not_apply_its_log_needs_attention() {
-    let summary = "pd-2 has been waiting for its disk for more than 1 s, so that is slow or hanging";
+    let summary = "the disk of pd-2 is slow or hanging: its writes have waited more than 1 s";
     let member =
         MemberPart { others: vec![other("pd-2"), other("pd-3")], stalled: vec!["pd-2".into()], ..leader() };
     let health = health_status(Some(&whole()), &member);

@@ -8,7 +8,7 @@
 //! raft/        the Raft log
 //! state/       the replicated state
 //! DR_STATE     the state of two data centres, for people
-//! FORCED       `--force-new-cluster` has had its effect
+//! FORCED       `--force-new-cluster` has been followed or rejected, and is now ignored
 //! SUPERSEDED   why this member must not start: a recovered group has taken the place of its own
 //! member/wal/  a seal that keeps tikv/pd out; start scripts of deployment tools look for the directory
 //! ```

@@ -3,7 +3,7 @@
 //!
 //! The old group went on after the snapshot. So IDs and revisions continue far above those of the snapshot,
 //! and scheduling is halted until somebody has compared the stores and the configuration with the cluster.
-//! `--force-new-cluster` takes the same path with a snapshot of the survivor, but does not halt.
+//! `--force-new-cluster` takes the same path with a snapshot of the survivor, but halts only if that is outdated.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -37,8 +37,11 @@ const SURVIVOR_AGE_NS_MAX: u64 = 24 * 3_600 * 1_000_000_000;
 pub struct Recovery {
     /// In ms since 1970.
     pub at_ms: u64,
-    /// The records were current enough to believe that their GC barriers have held.
+    /// The records were current enough to believe that their GC barriers have held. Otherwise a paused
+    /// changefeed could never resume, because it asks for a new barrier while its old one keeps GC in place.
     pub trusts_barriers: bool,
+    /// The old group still had a leader.
+    pub is_rehearsal: bool,
 }
 
 impl Recovery {
@@ -48,8 +51,12 @@ impl Recovery {
         Ok(found.and_then(|it| Some((serde_json::from_slice(&it.value).ok()?, it.mod_revision))))
     }
 
-    pub fn encode_now(trusts_barriers: bool) -> Bytes {
-        json!(Self { at_ms: wall_clock::now_ms(), trusts_barriers }).to_string().into()
+    pub fn now() -> Self {
+        Self { at_ms: wall_clock::now_ms(), ..Self::default() }
+    }
+
+    pub fn encode(self) -> Bytes {
+        json!(self).to_string().into()
     }
 }
 
@@ -141,9 +148,11 @@ impl RestoredSnapshot {
             ));
         }
         let mut adapted = BTreeMap::from(skip_ids(&keys, &found)?);
-        let (is_of_survivor, bound_ns) = (found.contains_key(&keys.recovery()), bound_ns(&keys, &found)?);
+        let bound_ns = bound_ns(&keys, &found)?;
+        // Version 1.0 copies the record of an earlier recovery into its snapshots, but that has a value.
+        let is_of_survivor = found.get(&keys.recovery()).is_some_and(Bytes::is_empty);
         let is_current = is_of_survivor && now_ns().saturating_sub(bound_ns) < SURVIVOR_AGE_NS_MAX;
-        adapted.insert(keys.recovery(), Recovery::encode_now(is_current));
+        adapted.insert(keys.recovery(), Recovery { trusts_barriers: is_current, ..Recovery::now() }.encode());
         let dr_state = found.get(&keys.dr_auto_sync()).and_then(|state| no_longer_in_sync(state, bound_ns));
         adapted.extend(dr_state.map(|state| (keys.dr_auto_sync(), state)));
         if is_current {
@@ -168,6 +177,11 @@ impl RestoredSnapshot {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub fn mark_rehearsal(&mut self) {
+        let recovery = Recovery { is_rehearsal: true, ..Recovery::now() };
+        self.adapted.insert(Keys::new(self.cluster_id).recovery(), recovery.encode());
     }
 
     pub fn parts(&self) -> io::Result<Parts> {
@@ -365,6 +379,17 @@ mod tests {
         RestoredSnapshot::remove_from(directory.path());
         RestoredSnapshot::remove_from(directory.path());
         assert!(RestoredSnapshot::find(directory.path(), &Encryption::default()).unwrap().is_none());
+    }
+
+    #[test]
+    fn the_record_of_an_earlier_recovery_does_not_make_a_snapshot_that_of_a_survivor() {
+        let keys = Keys::new(7);
+        for (record, halts) in [(Recovery::now().encode(), true), (Bytes::new(), false)] {
+            let bound = (keys.timestamp(), keys::encode_be(now_ns()));
+            let directory = directory(&[(keys.cluster(), "x".into()), (keys.recovery(), record), bound]);
+            let found = RestoredSnapshot::find(directory.path(), &Encryption::default()).unwrap().unwrap();
+            assert_eq!(found.halts_scheduling, halts);
+        }
     }
 
     #[test]

@@ -34,7 +34,7 @@ use tracing::{debug, info, warn};
 use crate::leadership::{Leadership, lease_holds};
 use crate::listen::PeerListeners;
 use crate::membership::discovery::keep_up;
-use crate::membership::other_group::check_restore;
+use crate::membership::other_group::{check_restore, note_rehearsal};
 use crate::membership::raft_directory::RaftDirectory;
 use crate::migration::fence::{self, Taker};
 use crate::migration::in_place::{self, Replaced};
@@ -395,8 +395,9 @@ async fn origin(
         RestoredSnapshot::remove_from(&config.data_dir);
         return Ok(Origin::Own);
     }
-    if let Some(snapshot) = restored(config, clock).await? {
-        return Ok(Origin::Snapshot(snapshot));
+    if let Some(mut snapshot) = restored(config, clock).await? {
+        note_rehearsal(&config.tls, &mut snapshot).await;
+        return Ok(Origin::Snapshot(Arc::new(snapshot)));
     }
     let first = replaced.filter(|_| config.join.is_empty() && !directory.joins());
     let read = match (first, &config.adopt, &config.take_over) {
@@ -433,7 +434,7 @@ async fn read_data_dir(path: &Path, config: &Config) -> Result<Inheritance, Star
 }
 
 /// The snapshot with which the first leader starts, if there is one in the data directory.
-async fn restored(config: &Config, clock: &WallClock) -> Result<Option<Arc<RestoredSnapshot>>, StartError> {
+async fn restored(config: &Config, clock: &WallClock) -> Result<Option<RestoredSnapshot>, StartError> {
     let (path, encryption) = (config.data_dir.clone(), config.encryption.clone());
     let found = tokio::task::spawn_blocking(move || RestoredSnapshot::find(&path, &encryption));
     let Some(found) = found.await.map_err(io::Error::other)?? else { return Ok(None) };
@@ -447,7 +448,7 @@ async fn restored(config: &Config, clock: &WallClock) -> Result<Option<Arc<Resto
     }
     match Facts::warning_if_behind(clock.now_ns(), found.bound_ns).filter(|_| !config.accept_clock) {
         Some(doubt) => Err(StartError::Clock(doubt)),
-        None => Ok(Some(Arc::new(found))),
+        None => Ok(Some(found)),
     }
 }
 

@@ -28,10 +28,12 @@ async fn follow(cluster: &mut Cluster, commands: Vec<String>) -> Result<()> {
             ["systemctl", "stop", "pd-server"] if !member.process().is_running() => {}
             ["systemctl", "stop", "pd-server"] => member.kill()?,
             ["systemctl", "start", "pd-server"] => member.start()?,
+            ["systemctl", "edit", ..] => member.process_mut().start_mut().arguments.push(FORCE.into()),
             ["mv", from, to] => std::fs::rename(from, to)?,
             ["chown", ..] => {}
             ["pd-ctl", ref words @ ..] => {
                 let expected = match words {
+                    ["status"] => "leader pd-1",
                     ["loss", ..] => "would lose quorum",
                     ["recover", ..] => "next: pd-ctl snapshot restore",
                     ["snapshot", ..] => "pd-server",
@@ -88,9 +90,8 @@ async fn the_other_site_continues_after_the_primary_is_lost() -> Result<()> {
     eventually("DR_STATE", TIMEOUT, async || Ok(std::fs::read(&file)?)).await?;
 
     (1..3).try_for_each(|store| cluster.store(store).kill())?;
-    (0..3).try_for_each(|member| cluster.member(member).kill())?;
-    cluster.member(0).process_mut().start_mut().arguments.push(FORCE.into());
-    cluster.member(0).start()?;
+    (1..3).try_for_each(|member| cluster.member(member).kill())?;
+    follow(&mut cluster, commands(RECOVERY, "Continue from a survivor", &[])?).await?;
     let steps = commands(TWO_SITES, "When the primary is lost", &[("1,2", &lost)])?;
     ensure!(steps.ends_with(&commands(RECOVERY, "A Region lost its majority", &[("4,5", &lost)])?));
     follow(&mut cluster, steps).await?;

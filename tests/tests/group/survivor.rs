@@ -37,6 +37,12 @@ fn flag_is_rejected(member: &mut Member, text: &str) -> Result<()> {
     std::fs::remove_file(member.data().join("FORCED")).context("a rejected flag is used up")
 }
 
+fn start_at(member: &mut Member, old_url: &str, new_url: &str) -> Result<()> {
+    let arguments = member.process_mut().start_mut().arguments.iter_mut();
+    arguments.for_each(|it| *it = it.replace(old_url, new_url));
+    member.start()
+}
+
 async fn grants_barrier(url: &str, cluster_id: u64, service: &'static str, safe_point: u64) -> Result<bool> {
     let header = Some(RequestHeader { cluster_id, ..Default::default() });
     let request =
@@ -103,36 +109,29 @@ async fn a_rehearsal_reports_the_real_group_and_grants_no_barrier_that_it_cannot
     let mut copy = Cluster::prepare(Setup::of_a_test(1, 0))?;
     let restore = format!("snapshot restore {file} --data-dir {}", copy.member(0).data().display());
     until(copy.member(0), &restore, "pd-server").await?;
-    let follower = (leader + 1) % 3;
-    real.member(follower).kill()?;
+    let (follower, late) = ((leader + 1) % 3, real.prepare_joining_member("late", &real.endpoints())?);
+    real.member(late).start()?;
+    until(real.member(late), "member", "late").await?;
+    [follower, late].iter().try_for_each(|member| real.member(*member).kill())?;
     let (own, taken) = (copy.member(0).peer_url(), real.member(follower).peer_url());
-    let usual = copy.member(0).process_mut().start_mut().arguments.clone();
-    copy.member(0).process_mut().start_mut().arguments =
-        usual.iter().map(|it| it.replace(&own, &taken)).collect();
-    copy.member(0).start()?;
+    start_at(copy.member(0), &own, &taken)?;
     exits_for_good(copy.member(0), "For a rehearsal, use other URLs")?;
 
-    copy.member(0).process_mut().start_mut().arguments = usual;
-    copy.member(0).start()?;
+    // The snapshot does not know this URL, but the real group does.
+    start_at(copy.member(0), &taken, &real.member(late).peer_url())?;
     until(copy.member(0), "status --all", "SECOND_GROUP").await?;
     until(copy.member(0), "status --all", "service cdc needs the data from").await?;
     let url = copy.member(0).client_url();
     ensure!(grants_barrier(&url, cluster_id, "cdc", now - 4 * MINUTE).await?);
     ensure!(!grants_barrier(&url, cluster_id, "br", now - 30 * MINUTE).await?);
     let header = Some(RequestHeader { cluster_id, ..Default::default() });
-    let collected = UpdateGcSafePointRequest { header, safe_point: now - 40 * MINUTE };
-    PdClient::connect(url.clone()).await?.update_gc_safe_point(collected).await?;
+    let mut pd = PdClient::connect(url.clone()).await?;
+    for (asked, reached) in [(now, 0), (now - 40 * MINUTE, now - 40 * MINUTE)] {
+        let request = UpdateGcSafePointRequest { header: header.clone(), safe_point: asked };
+        ensure!(pd.update_gc_safe_point(request).await?.get_ref().new_safe_point == reached);
+    }
     ensure!(grants_barrier(&url, cluster_id, "br", now - 30 * MINUTE).await?);
 
-    let joiner = copy.prepare_joining_member("joiner", &[url])?;
-    let own = copy.member(joiner).peer_url();
-    copy.member(joiner)
-        .process_mut()
-        .start_mut()
-        .arguments
-        .iter_mut()
-        .for_each(|it| *it = it.replace(&own, &taken));
-    copy.member(joiner).start()?;
     until(real.member(leader), "status --all", "SECOND_GROUP").await?;
     // Members greet each other every 10 s.
     tokio::time::sleep(std::time::Duration::from_secs(11)).await;

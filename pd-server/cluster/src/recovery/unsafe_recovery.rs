@@ -215,8 +215,8 @@ impl Cluster {
         if !left.values().any(|can_lead| *can_lead) {
             return Err(RecoveryRefusal::Invalid("no store would be left that can lead a region".to_owned()));
         }
-        let silent: Vec<u64> =
-            left.keys().map(|id| id.0).filter(|id| health(*id).is_some_and(StoreHealth::is_silent)).collect();
+        let is_unheard = |id: &u64| health(*id).is_some_and(|it| it.is_silent() || it.is_awaited());
+        let silent: Vec<u64> = left.keys().map(|id| id.0).filter(is_unheard).collect();
         if !silent.is_empty() {
             return Err(RecoveryRefusal::Invalid(format!(
                 "the recovery needs a report from every store, but PD gets no heartbeats from {}. Nothing was \

@@ -93,7 +93,7 @@ impl LostGroup {
             // now.
             let has_own_id = Compare::value(keys::CLUSTER_ID, keys::encode_be(session.cluster_id));
             let txn = self.transaction(&session.keys, &records).when(has_own_id);
-            let txn = txn.then(Op::put(self.keys.recovery(), Recovery::encode_now(false)));
+            let txn = txn.then(Op::put(self.keys.recovery(), Recovery::now().encode()));
             let done = session.writer.long_txn(txn).await?;
             if done.succeeded {
                 info!(

@@ -35,6 +35,8 @@ pub(crate) struct Predecessor {
     /// In ms since 1970. 0 if there has been no recovery.
     replaced_ms: u64,
     members: Vec<Member>,
+    /// It still had a leader then, so it may not be lost at all.
+    had_leader: bool,
 }
 
 /// A member of this cluster, in whichever group.
@@ -48,21 +50,21 @@ impl Predecessor {
         let (recovery, _) = Recovery::read(view, keys).ok()??;
         let records = view.range(&KeyRange::prefix(keys.former_members()), 0, None).ok()?.kvs;
         let members = records.iter().filter_map(|it| parse_member(&it.value)).collect();
-        Some(Self { replaced_ms: recovery.at_ms, members })
+        Some(Self { replaced_ms: recovery.at_ms, members, had_leader: recovery.is_rehearsal })
     }
 }
 
 impl MemberDirectory {
-    /// The notice for a rejected sender that belongs to the lost group. The founder has made sure at its
-    /// first URLs that this group had no leader. For others, only heartbeats of stores show that this is no
-    /// rehearsal.
+    /// The notice for a rejected sender that belongs to the lost group. The founder sends it from its first
+    /// URLs if it has found that group without a leader. Otherwise only heartbeats of stores show that this is
+    /// no rehearsal.
     pub(super) fn succession_notice(&self, theirs: &MemberIdentity) -> Option<MemberIdentity> {
         let lost = self.member_records().predecessor?;
         let mut known_to_them = theirs.agreed.iter().map(|it| it.member_id);
         let is_old = known_to_them.any(|id| lost.members.iter().any(|member| member.id.0 == id));
-        let has_looked =
+        let is_founder =
             matches!(&self.agreement()?.members[..], [founder] if founder.peer_urls == self.own().peer_urls);
-        (is_old && has_looked || self.serves_stores()).then(|| MemberIdentity {
+        (is_old && is_founder && !lost.had_leader || self.serves_stores()).then(|| MemberIdentity {
             recovered_ms: lost.replaced_ms,
             ..self.identity().removal_notice(MemberId(0))
         })
@@ -106,9 +108,9 @@ impl Membership {
     }
 }
 
-/// Rejects a restore that would stop a group which still serves.
+/// Rejects a restore at the URL of a member whose group still serves.
 pub(crate) async fn check_restore(config: &Config, snapshot: &RestoredSnapshot) -> Result<(), StartError> {
-    let members: Vec<Member> = snapshot.members.iter().filter_map(|it| parse_member(it)).collect();
+    let members = members_in(snapshot);
     let is_own = |url: &&String| {
         let mut own = config.advertise_peer_urls.iter().chain(&config.peer_urls);
         own.any(|own| address::is_same(&own.to_string(), url))
@@ -118,6 +120,18 @@ pub(crate) async fn check_restore(config: &Config, snapshot: &RestoredSnapshot) 
         Some(leader) => Err(StartError::GroupStillServes { leader, url: url.clone() }),
         None => Ok(()),
     }
+}
+
+/// Keeps the restored group from stopping one that still serves. Its URL may be another name for that of a
+/// member, or belong to one that has joined since the snapshot.
+pub(crate) async fn note_rehearsal(tls: &Tls, snapshot: &mut RestoredSnapshot) {
+    if !snapshot.is_of_survivor && leader(tls, &members_in(snapshot), snapshot.cluster_id).await.is_some() {
+        snapshot.mark_rehearsal();
+    }
+}
+
+fn members_in(snapshot: &RestoredSnapshot) -> Vec<Member> {
+    snapshot.members.iter().filter_map(|it| parse_member(it)).collect()
 }
 
 /// Asks who responds for this cluster at the URLs of these members.

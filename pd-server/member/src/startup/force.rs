@@ -28,7 +28,7 @@ use crate::{Member, StartError, Waiting};
 
 /// The client port says this meanwhile, by which members with the flag recognize each other.
 const PREPARING: &str = "preparing to continue alone";
-/// A member looks for others so often, a second apart, because all of them may just have been started with
+/// A member looks for others this many times, a second apart, because all of them may just have been started with
 /// the flag.
 const LOOKS: u32 = 3;
 
@@ -60,7 +60,7 @@ pub(crate) async fn follow_flag(
     let has_snapshot = || data_dir.path().join(RESTORED_FILE).exists();
     let is_asked = config.force_new_cluster && record.group.is_some_and(|group| group.started);
     if is_asked && marker.exists() {
-        warn!(file = %marker.display(), "--force-new-cluster has been used already; to use it again, delete the file");
+        warn!(file = %marker.display(), "--force-new-cluster is ignored, because an earlier start had it; to use it again, delete the file");
     }
     let is_new = is_asked && !marker.exists() && !record.forcing;
     if is_new && has_snapshot() {

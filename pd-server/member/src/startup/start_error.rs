@@ -56,7 +56,7 @@ pub enum StartError {
     #[error("--force-new-cluster: {0}")]
     Force(String),
     #[error(
-        "the snapshot's group still has the leader {leader}, and a restore at its peer URL {url} would stop it. To \
+        "the snapshot's group still has the leader {leader}, so the restore must not use its peer URL {url}. To \
          replace one member, use --join instead. For a rehearsal, use other URLs"
     )]
     GroupStillServes { leader: String, url: String },

@@ -1,11 +1,15 @@
 //! The PD leader fails, or another group takes over. The longest SQL pause is printed at the end of each
 //! test.
 
-use std::time::Duration;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use testkit::cluster::http;
 use testkit::real::{FAILOVER, Scenario};
+
+/// TiKV advances its resolved timestamps at this interval, and followers learn them one round later. It skips a
+/// round in which it gets no timestamp.
+const ADVANCE_INTERVAL: Duration = Duration::from_secs(20);
 
 #[tokio::test]
 #[ignore = "needs real programs"]
@@ -14,7 +18,23 @@ async fn sql_continues_when_the_pd_leader_is_killed() -> Result<()> {
     for _ in 0..4 {
         scenario.fail_over().await?;
     }
+
+    let (began, mut longest) = (Instant::now(), Duration::ZERO);
+    while began.elapsed() < 3 * ADVANCE_INTERVAL {
+        longest = longest.max(scenario.until("a resolved timestamp", async || lag(&scenario).await).await?);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    let last = lag(&scenario).await?;
+    eprintln!("resolved timestamps lag by up to {longest:.0?} afterwards, and then by {last:.0?}");
+    ensure!(!scenario.is_ours() || last < 3 * ADVANCE_INTERVAL, "a store gets no timestamps");
     scenario.finish().await
+}
+
+/// The age of the oldest resolved timestamp of all stores.
+async fn lag(scenario: &Scenario) -> Result<Duration> {
+    let resolved = scenario.pd.json("min-resolved-ts").await?["min_resolved_ts"].as_u64();
+    let physical_ms = resolved.filter(|ts| *ts > 0).context("none yet")? >> 18;
+    Ok((UNIX_EPOCH + Duration::from_millis(physical_ms)).elapsed()?)
 }
 
 #[tokio::test]

@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{
-    GetMembersRequest, RequestHeader, UpdateGcSafePointRequest, UpdateServiceGcSafePointRequest,
+    AdvanceGcSafePointRequest, AdvanceTxnSafePointRequest, GetMembersRequest, RequestHeader,
+    UpdateGcSafePointRequest, UpdateServiceGcSafePointRequest,
 };
 use testkit::cluster::binaries::{printed, run_pd_ctl};
 use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
@@ -51,6 +52,19 @@ async fn grants_barrier(url: &str, cluster_id: u64, service: &'static str, safe_
     Ok(response.into_inner().min_safe_point <= safe_point)
 }
 
+/// A round of the garbage collector that ends at a recovered barrier proves nothing about the lost group.
+async fn gc_stays_before(barrier: u64, member: &Member, cluster_id: u64) -> Result<()> {
+    let mut pd = PdClient::connect(member.client_url()).await?;
+    let header = Some(RequestHeader { cluster_id, ..Default::default() });
+    let request =
+        AdvanceTxnSafePointRequest { header: header.clone(), keyspace_scope: None, target: barrier + MINUTE };
+    ensure!(pd.advance_txn_safe_point(request).await?.get_ref().new_txn_safe_point == barrier);
+    let request = AdvanceGcSafePointRequest { header, keyspace_scope: None, target: barrier };
+    let response = pd.advance_gc_safe_point(request).await?.into_inner();
+    ensure!(response.new_gc_safe_point == 0 && response.header.is_some_and(|it| it.error.is_none()));
+    until(member, "status --all", "GC_UNCONFIRMED").await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_survivor_continues_once_with_its_state_and_stops_the_old_members() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(3, 1)).await?;
@@ -61,6 +75,9 @@ async fn a_survivor_continues_once_with_its_state_and_stops_the_old_members() ->
     // With two members left, the survivor's log has each acknowledged write.
     let client = cluster.client().await?;
     let (id, timestamp) = (client.alloc_id().await?, client.get_timestamp().await?);
+    let barrier = (timestamp.physical_ms.cast_unsigned() << 18) - 60 * MINUTE;
+    let leader = cluster.pd_leader().await?;
+    ensure!(grants_barrier(&cluster.member(leader).client_url(), client.cluster_id(), "cdc", barrier).await?);
     until(cluster.member(2), "config set max-store-down-time 77m", "Success").await?;
     cluster.member(1).kill()?;
     until(cluster.member(2), "status", FORCE).await?;
@@ -72,6 +89,7 @@ async fn a_survivor_continues_once_with_its_state_and_stops_the_old_members() ->
         http::get_json(&format!("{}/pd/api/v1/config/schedule", cluster.member(2).client_url())).await?;
     ensure!(!schedule["halt-scheduling"].to_string().contains("true"), "{schedule}");
     ensure!(client.alloc_id().await? > id && client.get_timestamp().await? > timestamp);
+    gc_stays_before(barrier, cluster.member(2), client.cluster_id()).await?;
 
     flag_is_rejected(cluster.member(0), "has already been continued")?;
     (0..2).try_for_each(|old| cluster.member(old).start())?;

@@ -249,7 +249,7 @@ impl SafePoints {
             if target > txn {
                 return Err(GcError::GcAheadOfTxn { current, given: target, txn });
             }
-            let reached = state.reached(target, state.oldest_barrier_ts(leader.now_s));
+            let reached = state.reached(target, leader.now_s);
             let ops = if reached > current { vec![scope.put_gc(leader.keys, reached)] } else { Vec::new() };
             Ok((ops, (current, reached)))
         })
@@ -265,7 +265,7 @@ impl SafePoints {
         self.change(alone, leader, scope, |state| {
             let (gc, txn) = (state.gc_safe_point, state.txn_safe_point);
             let readable_from = state.advance(self.reachable(state, target.max(txn)), leader.now_s).new;
-            let reached = state.reached(target, readable_from.min(state.oldest_barrier_ts(leader.now_s)));
+            let reached = state.reached(target.min(readable_from), leader.now_s);
             if reached <= gc {
                 return Ok((Vec::new(), gc));
             }

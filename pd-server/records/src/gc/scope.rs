@@ -183,11 +183,13 @@ impl GcState {
         floor.max(self.txn_safe_point)
     }
 
-    /// The GC safe point after a request for `target`, which may not pass `limit`. The limit can be a barrier
-    /// that the lost group had long passed, so it must not end the doubt of a recovery.
-    pub(super) fn reached(&self, target: u64, limit: u64) -> u64 {
-        let is_doubtful = limit < target && self.recovery.is_some_and(|it| limit < it.at_ms << LOGICAL_BITS);
-        if is_doubtful { self.gc_safe_point } else { target.min(limit).max(self.gc_safe_point) }
+    /// The GC safe point after a request for `target`. It does not advance to a barrier that the lost group
+    /// may have passed long ago, because that would end the doubt of a recovery.
+    pub(super) fn reached(&self, target: u64, now_s: i64) -> u64 {
+        if self.unconfirmed_barrier(now_s).is_some_and(|barrier| barrier.ts <= target) {
+            return self.gc_safe_point;
+        }
+        target.min(self.oldest_barrier_ts(now_s)).max(self.gc_safe_point)
     }
 
     /// The oldest barrier beyond which the lost group may have collected garbage.

@@ -215,8 +215,16 @@ impl Cluster {
         if !left.values().any(|can_lead| *can_lead) {
             return Err(RecoveryRefusal::Invalid("no store would be left that can lead a region".to_owned()));
         }
-        let is_unheard = |id: &u64| health(*id).is_some_and(|it| it.is_silent() || it.is_awaited());
-        let silent: Vec<u64> = left.keys().map(|id| id.0).filter(is_unheard).collect();
+        let left_that = |is_so: fn(StoreHealth) -> bool| {
+            Vec::from_iter(left.keys().map(|id| id.0).filter(|id| health(*id).is_some_and(is_so)))
+        };
+        let (awaited, silent) = (left_that(StoreHealth::is_awaited), left_that(StoreHealth::is_silent));
+        if !awaited.is_empty() {
+            return Err(RecoveryRefusal::Invalid(format!(
+                "the PD leader has not heard from {} yet; try again in a minute",
+                crate::store_names(&awaited)
+            )));
+        }
         if !silent.is_empty() {
             return Err(RecoveryRefusal::Invalid(format!(
                 "the recovery needs a report from every store, but PD gets no heartbeats from {}. Nothing was \

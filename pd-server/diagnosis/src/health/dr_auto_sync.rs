@@ -20,7 +20,7 @@ fn blocked(status: &DrStatus, now_ms: u64) -> Option<Check> {
     let (summary, outlook) = match status.state {
         _ if census.frozen_out > 0 => (
             format!(
-                "without {}, the quorum of {} needs DR, which is frozen",
+                "without {}, the quorum of {} needs DR, which PD has excluded from replication",
                 awaited(),
                 count(census.frozen_out, "region")
             ),

@@ -488,9 +488,12 @@ fn the_sweep_is_urgent_while_a_caller_waits_or_the_quota_is_exceeded() {
     let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
     put(&mut machine, 1, "k", "v");
     wait(async {
-        let mut waiting = std::pin::pin!(view.swept());
-        let is_pending = futures::poll!(&mut waiting).is_pending();
-        assert_eq!(machine.shared.is_sweep_urgent(), is_pending);
+        let mut waiting = Box::pin(view.swept());
+        // It asks another thread, which may respond before the first poll ends.
+        while futures::poll!(&mut waiting).is_ready() {
+            waiting = Box::pin(view.swept());
+        }
+        assert!(machine.shared.is_sweep_urgent());
     });
     assert!(!machine.shared.is_sweep_urgent());
     view.set_quota(1);

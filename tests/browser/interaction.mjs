@@ -24,6 +24,7 @@ export const INTERACTION = [
   [selected],
   [others],
   [outward, WIDE],
+  [overtaken, WIDE],
   [impatient],
   [paused],
   [brokenOff, { ...WIDE, hasTouch: true }],
@@ -190,6 +191,25 @@ async function late(context, server) {
   await givenUp;
   await until(page, () => /end=/.test(location.hash));
   assert.equal(await page.locator("main .trouble").count(), 0, "an error of the former part of the map");
+}
+
+/** The user zooms again before the map of the first zoom arrives. That map must not undo the second zoom. */
+async function overtaken(context, server) {
+  await still(context);
+  const { page } = await open(context, `${server.url}#/keys`, { network: true });
+  const canvas = await strip(page);
+  const { question } = await caught(page, /v2\/map\?.*end=/);
+  await canvas.press("+");
+  await page.clock.runFor(MOMENT_MS);
+  const first = await question;
+  const [wide, hash] = [await stretch(page), await page.evaluate(() => location.hash)];
+  const givenUp = page.waitForEvent("requestfailed", (it) => it === first.request());
+  await canvas.press("+");
+  await givenUp;
+  await page.clock.runFor(MOMENT_MS);
+  await until(page, (it) => location.hash !== it, hash);
+  const narrow = await stretch(page);
+  assert.ok(wide[0] < narrow[0] && narrow[1] < wide[1], `${wide} holds ${narrow}`);
 }
 
 /** The minus key, dragging and buttons zoom out of a part of the map. */

@@ -70,7 +70,9 @@ export function page(place, wrong) {
     view.value = carried(view.peek(), old, map);
     cursor.value = holding(map, at);
   };
-  if (kept?.key === `${range.peek().start} ${range.peek().end} ${by}`) show(kept.map);
+  /** Whether the last map is of another key range than the address names. */
+  const isOutdated = () => kept?.key !== `${range.peek().start} ${range.peek().end} ${by}`;
+  if (kept && !isOutdated()) show(kept.map);
 
   /**
    * @type {AbortController | null} The running request. A newer one aborts it, so that its response cannot arrive late.
@@ -105,8 +107,9 @@ export function page(place, wrong) {
   // The first request waits for the health status, which says whether there is a map. After a switch to another member,
   // the page asks at once.
   effect(() => void (health.value && !paused.value && endpoint.value !== asked && load()));
-  const timer = setInterval(() => looking() && !flight && load(), AGAIN_MS);
+  /** The timer that ends a gesture, or 0. */
   let resting = 0;
+  const timer = setInterval(() => looking() && !flight && !resting && load(), AGAIN_MS);
   onEnd(() => {
     clearInterval(timer);
     clearTimeout(resting);
@@ -121,19 +124,23 @@ export function page(place, wrong) {
     const map = shown.peek();
     if (!map?.regions.length) return;
     view.value = within(map, { from, to });
+    // The map of the previous gesture would reset the view.
+    if (isOutdated()) flight?.abort();
     clearTimeout(resting);
     resting = window.setTimeout(settle, REST_MS);
   };
   const settle = () => {
+    resting = 0;
     const map = shown.peek();
     if (!map) return;
     const { start, end } = stretch(map, wider, view.peek());
-    if (start !== map.keys[0] || end !== map.keys.at(-1)) go(start, end);
+    if (start !== map.keys[0] || end !== map.keys.at(-1) || isOutdated()) go(start, end);
   };
   /** @param {string} start @param {string} end */
   const go = (start, end) => {
     // A map that was still to be loaded is no longer needed.
     clearTimeout(resting);
+    resting = 0;
     range.value = { start, end };
     history.replaceState(null, "", format(withParameters(parse(location.hash), { start, end })));
     load();

@@ -34,8 +34,9 @@ async fn recorded_tikvs_boot_and_live() -> Result<()> {
     ensure!(report.splits >= SPLITS_BY_SIZE, "{report:?}");
     // Each Region that existed when the stores joined gets two learners, which are then promoted.
     ensure!(report.commands.get("change_peer_v2").is_some_and(|count| *count >= 4), "{report:?}");
-    // All first leaders were on one store.
-    ensure!(report.commands.get("transfer_leader").is_some_and(|count| *count >= 6), "{report:?}");
+    // All first leaders were on one store, and the player has waited until they are even. Each other store
+    // needs one transfer, which suffices if the Region splits there afterwards.
+    ensure!(report.commands.get("transfer_leader").is_some_and(|count| *count >= 2), "{report:?}");
 
     // The server must show the Regions as the stores have them.
     let connection = server.connect(&Wire::compiled()?).await?;

@@ -13,6 +13,8 @@ const PERIODS_MS: [u64; 2] = [3_600_000, 86_400_000];
 const SLICES: u64 = 60;
 /// Only this many of the newest changes for load are judged, because each query reads their Regions.
 const CHANGES_MAX: usize = 4_096;
+/// A peak that the changes have raised by more than this part of a share counts as harmed.
+const HARM_PERCENT: u64 = 5;
 
 /// What a change was to even out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +75,8 @@ impl BalanceCost {
 /// The highest load of any store, in percent of its share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoadEffect {
-    /// The kind of work to which the changes have made the largest difference.
+    /// The kind of work to which the changes have made the largest difference, but one that they have clearly
+    /// harmed comes first.
     pub kind: WorkKind,
     pub percent: u64,
     /// The same if the Regions that moved for load had their present load in their former places.
@@ -180,7 +183,10 @@ impl Account {
             Some(LoadEffect { kind, percent, percent_without, only_newest })
         };
         let effects = WorkKind::ALL.into_iter().zip(highest).filter_map(effect);
-        effects.rev().max_by_key(|effect| effect.percent.abs_diff(effect.percent_without))
+        effects.rev().max_by_key(|effect| {
+            let is_harmed = effect.percent > effect.percent_without + HARM_PERCENT;
+            (is_harmed, effect.percent.abs_diff(effect.percent_without))
+        })
     }
 }
 

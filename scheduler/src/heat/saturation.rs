@@ -39,12 +39,17 @@ const EXCESS_PART_MIN: f64 = 0.08;
 const LIMIT_BAND: f64 = 0.1;
 /// A limit is remembered for this time in ms after the store has last been at it.
 const LIMIT_MS: u64 = 30 * 60_000;
+/// Testing a limit again costs reads, so that time doubles with each expiry, but only this often, because a
+/// store that was repaired waits as long for its share.
+const DOUBLINGS_MAX: u32 = 2;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Saturation {
     /// The newest comes first.
     samples: VecDeque<Sample>,
     limit: Option<Limit>,
+    /// The confirmed limits that have expired since the store has last outgrown one.
+    expiries: u32,
 }
 
 /// The reads of a store in one period.
@@ -114,7 +119,10 @@ impl Saturation {
         self.samples.truncate(SAMPLES_MAX - 1);
         self.samples.push_front(sample);
 
-        let until = now.after_ms(LIMIT_MS);
+        if self.is_confirmed() && self.limit.is_some_and(|limit| now >= limit.until) {
+            self.expiries = (self.expiries + 1).min(DOUBLINGS_MAX);
+        }
+        let until = now.after_ms(LIMIT_MS << self.expiries);
         let Some(mut limit) = self.limit.take().filter(|limit| now < limit.until) else {
             self.limit = self.plateau().or_else(|| self.bottleneck()).map(|Shortfall { reads, missing }| {
                 let excess = (missing * SHOWN_PART_MIN).max(reads * EXCESS_PART_MIN);
@@ -132,6 +140,9 @@ impl Saturation {
         let has_followed = |proof| {
             recent().all(|it| it.served < limit.reads * (1.0 - LIMIT_BAND) && it.unexplained() < proof)
         };
+        if has_outgrown {
+            self.expiries = 0;
+        }
         if has_outgrown || limit.proof.is_some_and(has_followed) {
             self.samples.truncate(MISSING_PERIODS);
         } else {
@@ -250,6 +261,14 @@ mod tests {
         assert_eq!(after(&[(5, 0.1, 0.5), (5, -0.1, 0.4)]), (Some(0.5), true));
         assert_eq!(after(&[(5, 0.1, 0.5), (5, 0.0, 0.4)]), (None, false));
         assert_eq!(after(&[(5, 0.1, 0.5), (180, -0.1, 0.4)]), (None, false), "half an hour has passed");
+    }
+
+    #[test]
+    fn a_limit_that_is_found_again_lasts_longer() {
+        let again_for =
+            |periods| after(&[(5, 0.1, 0.5), (190, -0.1, 0.4), (8, 0.2, 0.5), (periods, -0.1, 0.4)]);
+        assert_eq!(again_for(350), (Some(0.5), true));
+        assert_eq!(again_for(370), (None, false), "an hour has passed");
     }
 
     #[test]

@@ -175,7 +175,7 @@ impl Planner {
         self.sweep.advance(&mut self.control.cluster, now);
         self.control.note_slow_snapshots(now);
         repair_next(&mut self.control, now, REPAIRS_PER_PERIOD);
-        self.scatter_next(now, SCATTERS_PER_PERIOD);
+        scatter_next(&mut self.control, now, SCATTERS_PER_PERIOD);
         self.schedulers.run(&mut self.control, now);
         self.report_slow_stores();
     }
@@ -193,15 +193,9 @@ impl Planner {
     fn use_free_places(&mut self, now: Time) {
         if self.control.take_ended() {
             repair_next(&mut self.control, now, REPAIRS_PER_END);
-            self.scatter_next(now, SCATTERS_PER_END);
+            scatter_next(&mut self.control, now, SCATTERS_PER_END);
             self.schedulers.use_free_places(&mut self.control, now);
         }
-    }
-
-    /// Queued scatters would take all room in the store limits, so they wait while the balance of load needs
-    /// it.
-    fn scatter_next(&mut self, now: Time, count: usize) {
-        scatter_next(&mut self.control, now, if self.schedulers.load_awaits_limits() { 0 } else { count });
     }
 
     /// Drops all plans, because the cluster has changed, and makes new ones at the next `tick`.

@@ -164,11 +164,6 @@ impl Schedulers {
         self.leaders.run(control, now, &self.regions, &self.targets, is_quiet);
     }
 
-    /// True while a move for load waits for a store limit.
-    pub fn load_awaits_limits(&self) -> bool {
-        !self.hot.reserved().is_empty()
-    }
-
     /// Counts all tables without a pause. A forecast does so before it plans anything.
     pub fn count_tables(&mut self, control: &mut OperatorController, now: Time) {
         while !self.census.run(control, now) {}

@@ -53,7 +53,10 @@ impl HotChange {
             if size_mib > limit_mib {
                 return Err(Refusal::TooLargeToMove { region: self.region, size_mib, limit_mib });
             }
-            cluster.departures.check(self.region, self.to, self.cause(), now)?;
+            // Reads that a store cannot serve cost more than a copy that undoes an earlier one.
+            if !cluster.is_saturated(self.from) {
+                cluster.departures.check(self.region, self.to, self.cause(), now)?;
+            }
             let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
             let weight_kib = cluster.weight_kib(slot);
             store.check_space(&cluster.config)?;

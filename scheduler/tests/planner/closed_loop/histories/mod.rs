@@ -87,6 +87,12 @@ fn balancing_pays_if_all_clients_wait_for_a_throttled_store() {
     check(History::throttled, 0..6);
 }
 
+/// In this history, only the return of replicas that have just left can relieve a saturated store.
+#[test]
+fn balancing_pays_if_a_copy_must_be_undone() {
+    check(History::draw, 890..891);
+}
+
 /// `SEEDS=500..600` names other seeds.
 #[test]
 #[ignore = "takes many minutes"]

@@ -94,7 +94,10 @@ pub use rules::{
     RegionLabel, RegionLabels, RuleError, RuleGroup, RuleName, RulesChange, differences,
 };
 pub use schedulers::MergeObstacle;
-pub use serving::{Absence, EndangeredRegion, Purpose, Serving, SiteCensus, Sites, StopVerdict, StoreLoss};
+pub use serving::{
+    Absence, BrokenLink, EndangeredRegion, Partition, Purpose, Serving, SiteCensus, Sites, StopVerdict,
+    StoreLoss,
+};
 pub use survey::{
     By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, HeatBand, HeatMeasure,
     KeyMap, MapRequest, Outage, REGION_SILENT_MS, RegionCause, RegionProblem, RepairStop, ReportProgress,

@@ -171,9 +171,9 @@ codes! {
         "Within 10 s, if the leader can reach it. A group that rehearses a restore reports the real one.",
         "Stop all members of the group that is [not meant to serve](recovery.md#when-old-members-return), and restart the TiKV and TiDB servers that have used it.";
     RegionNoQuorum, "REGION_NO_QUORUM", AtRisk, "Regions have lost quorum",
-        "At least half of a Region's voters are down, so it can serve neither reads nor writes.",
+        "At least half of a Region's voters are down or cannot reach the others, so it can serve neither reads nor writes.",
         "Immediately.",
-        "If the stores named as the cause still run, repair their network to PD. Otherwise restart them, with their disks. Do not delete them, because each may hold the last good copy. If they are permanently lost, run `pd-ctl unsafe remove-failed-stores ID,ID`.";
+        "If the stores named as the cause still run, repair their network to PD and to each other. Otherwise restart them, with their disks. Do not delete them, because each may hold the last good copy. If they are permanently lost, run `pd-ctl unsafe remove-failed-stores ID,ID`.";
     RegionLastReplica, "REGION_LAST_REPLICA", AtRisk, "Regions have only one healthy replica",
         "A Region has only one healthy replica left, so one more failure would lose data.",
         "Immediately, or after 10 min if the other replicas are alive but lagging. A Region that never had more than one voter is reported as `REGION_SHORT`.",
@@ -248,7 +248,7 @@ codes! {
         "Start the store, or run `pd-ctl hold` again to extend the hold.";
     PeerDown, "PEER_DOWN", Degraded, "Region leaders cannot reach {}",
         "Region leaders cannot reach their peers on a store, although that store sends heartbeats.",
-        "When a Region leader reports it.",
+        "When a Region leader reports it, or a store has reported a broken link for 10 s.",
         "Check the network between the stores, and that store's log.";
     PlannerStuck, "PLANNER_STUCK", Degraded, "PD's planner is stuck",
         "The leader's planner is not responding, so nothing is scheduled and the data about Regions and stores is stale.",
@@ -348,7 +348,7 @@ codes! {
         "Check the store's disk and network. It gets leaders back automatically. `pd-ctl scheduler config evict-slow-store-scheduler` shows the settings.";
     StoreSaturated, "STORE_SATURATED", Attention, "{} cannot serve more reads",
         "A store got more reads, but did not serve more. PD takes that level as its capacity, and moves reads to other stores.",
-        "Until the store serves more, or for 30 min after it has last been at that level.",
+        "Until the store serves more, or for 30 min after it has last been at that level. If it happens again, that time grows to 2 h.",
         "Check the store's CPU, disk and quotas. If it is simply smaller than the others, lower its leader weight with `pd-ctl store weight`.";
     GcUnconfirmed, "GC_UNCONFIRMED", Attention, "A service may need data that is gone",
         "A barrier dates from before a recovery. The lost group may have collected garbage beyond it, in which case that backup or changefeed reads incomplete data.",
@@ -380,7 +380,7 @@ codes! {
         "Run `pd-ctl events`, which names the disk, network or process behind each pause, and repair that.";
     LeaderTransferFailing, "LEADER_TRANSFER_FAILING", Attention, "PD cannot move its leadership",
         "The leader wants to hand over, for example to a member with a higher priority, but that member does not take over. Each attempt holds back writes, so the pause between attempts doubles, up to about 5 minutes.",
-        "After the first failed attempt.",
+        "After the first failed attempt, or the second if the leader resigns because it is unfit.",
         "Check the network and the disk of the member that the message names, or lower its priority.";
     QuotaLow, "QUOTA_LOW", Attention, "PD's key space is filling up",
         "The keys and their history are on the way to `QUOTA_EXCEEDED`.",

@@ -139,6 +139,15 @@ async fn a_store_with_a_slow_network_is_listed_and_loses_its_leaders() {
 }
 
 #[tokio::test]
+async fn stores_that_reach_pd_but_not_each_other_are_reported() {
+    let mut stores = MockStores::start().await;
+    stores.stats[0].network_slow_scores = [(2, 100), (3, 100)].into();
+    stores.stats[1].network_slow_scores = [(3, 100)].into();
+    stores.report_until("v2/health", "in 12 regions, no replica can reach a majority", 1).await;
+    stores.report_until(&format!("v2/why/region/{FIRST_REGION}"), "store 2 cannot reach store 3", 1).await;
+}
+
+#[tokio::test]
 async fn ranges_are_paused_and_resumed_one_by_one() {
     let stores = MockStores::start().await;
     for (name, start, end) in [("one", "b", "d"), ("two", "d", "f")] {

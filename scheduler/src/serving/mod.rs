@@ -6,6 +6,7 @@
 
 mod loss;
 mod needs;
+mod partition;
 mod sites;
 mod stops;
 
@@ -17,6 +18,7 @@ use smallvec::SmallVec;
 pub use loss::StoreLoss;
 pub use needs::Purpose;
 pub(crate) use needs::{Needs, PeerSet, has_majority};
+pub use partition::{BrokenLink, Partition};
 pub use sites::{SiteCensus, Sites};
 pub use stops::{EndangeredRegion, StopVerdict};
 

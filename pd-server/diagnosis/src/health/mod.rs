@@ -4,6 +4,7 @@
 //! this member knows about itself and the others.
 
 mod availability;
+mod broken_links;
 mod causes;
 mod constructors;
 mod describe;
@@ -373,18 +374,24 @@ impl HealthMonitor {
         let owed = PendingResponse::since_now(&self.asked);
         let ask = async {
             let question = |planner: &mut Planner, now| {
+                let serving = planner.serving(now);
                 let part = ClusterPart {
                     max_store_down_ms: planner.config().max_store_down_time_ms,
-                    has_hidden_absence: planner.serving(now).has_hidden_absence(),
+                    has_hidden_absence: serving.has_hidden_absence(),
                     lacks_stores: !planner.short_rules(now).is_empty(),
                     ..ClusterPart::default()
                 };
-                (planner.survey_input(now), WorkFacts::ask(planner, now), part)
+                (planner.survey_input(now), WorkFacts::ask(planner, now), serving, part)
             };
-            let (input, facts, part) = cluster.plan(question).await.ok()?;
+            let (input, facts, serving, part) = cluster.plan(question).await.ok()?;
             let connected = input.stores.iter().filter(|it| it.status.health.sends_heartbeats());
             let resolved = cluster.min_resolved(connected.map(|it| it.store.0).collect()).await.ok()?;
-            Some((input, facts, ClusterPart { resolved: resolved.by_store.into_iter().collect(), ..part }))
+            Some((
+                input,
+                facts,
+                serving,
+                ClusterPart { resolved: resolved.by_store.into_iter().collect(), ..part },
+            ))
         };
         let input = tokio::select! {
             input = ask => input,
@@ -392,7 +399,7 @@ impl HealthMonitor {
             () = session.ended() => return,
         };
         drop(owed);
-        let Some((input, facts, asked)) = input else { return };
+        let Some((input, facts, serving, asked)) = input else { return };
         let kept = self
             .surveyed
             .lock()
@@ -409,10 +416,10 @@ impl HealthMonitor {
             let mut survey = worked.lock();
             let began = Instant::now();
             survey.refresh(input);
-            (survey.health(), began.elapsed())
+            (survey.health(), serving.partition(), began.elapsed())
         });
         match looked.await {
-            Ok((health, took)) => {
+            Ok((health, partition, took)) => {
                 let without_tombstone =
                     cluster.stores().table.values().filter_map(|r| FailedTombstone::of(r)).collect();
                 let unreached = cluster.reach().reported();
@@ -432,6 +439,7 @@ impl HealthMonitor {
                     wall_ms_at,
                     without_tombstone,
                     unreached,
+                    partition,
                     schedule_denied,
                     dr_status: cluster.dr_status(),
                     is_recovering: cluster.is_recovering(),

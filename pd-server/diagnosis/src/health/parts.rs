@@ -32,6 +32,7 @@ pub struct ClusterPart {
     pub without_tombstone: Vec<FailedTombstone>,
     /// Stores that cannot be reached at their addresses.
     pub unreached: Vec<UnreachedStore>,
+    pub partition: scheduler::Partition,
     /// The IDs of label rules that keep Regions where they are.
     pub schedule_denied: Vec<String>,
     /// The state of DR Auto-Sync, if it is on.

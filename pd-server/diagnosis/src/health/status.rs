@@ -13,8 +13,9 @@ use scheduler::{ClusterHealth, DrState, FindingKind, Survives};
 use super::constructors::{bare, is_plain, of_members, single};
 use super::parts::{ClusterPart, MemberPart};
 use super::{
-    availability, dr_auto_sync, failed_tombstones, filling_stores, findings, garbage, headlines,
-    installation, maintenance, mutes, resolved_ts, schedule_denied, security, switch, unreached_stores,
+    availability, broken_links, dr_auto_sync, failed_tombstones, filling_stores, findings, garbage,
+    headlines, installation, maintenance, mutes, resolved_ts, schedule_denied, security, switch,
+    unreached_stores,
 };
 
 #[cfg(test)]
@@ -63,6 +64,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(findings::checks(cluster).map(exact));
         found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
         found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
+        found.extend(broken_links::checks(&cluster.partition, member.as_of_ms));
         found.extend(filling_stores::check(&cluster.filling));
         found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));
         maintenance::apply(&mut found, &member.holds, member.as_of_ms);

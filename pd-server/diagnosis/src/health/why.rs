@@ -1,11 +1,13 @@
 use api::{Check, Code, Health, Reason, Subject, Why, WhyLimit, WhyLoad, WhyOperator, WhyRegion, WhyStore};
 use input::number_text::{bytes, count, duration};
 use scheduler::{
-    Drain, LimitState, LoadVerdict, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole, PeerState,
-    Planner, REGION_SILENT_MS, Refusal, RegionExplanation, RegionFit, RegionId, RegionView, StoreExplanation,
-    StoreHealth, StoreId, StoreProblem, StoreStatus, SurveyStore, Time, Unconfirmed, Voters, leaderless_ms,
+    BrokenLink, Drain, LimitState, LoadVerdict, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole,
+    PeerState, Planner, REGION_SILENT_MS, Refusal, RegionExplanation, RegionFit, RegionId, RegionView,
+    StoreExplanation, StoreHealth, StoreId, StoreProblem, StoreStatus, SurveyStore, Time, Unconfirmed,
+    Voters, leaderless_ms,
 };
 
+use super::broken_links;
 use super::failed_tombstones::FailedTombstone;
 use super::reason::{reason, remedies};
 
@@ -25,6 +27,8 @@ pub struct RegionFacts {
     explanation: RegionExplanation,
     fit: RegionFit,
     merge_obstacles: Vec<MergeObstacle>,
+    /// Those between the stores of its replicas.
+    broken_links: Vec<BrokenLink>,
     max_store_down_ms: u64,
 }
 
@@ -43,7 +47,10 @@ impl RegionFacts {
     /// Reads the planner. Runs on the owner's thread. Returns `None` if the Region is unknown.
     pub fn ask(planner: &Planner, now: Time, region: &RegionView) -> Option<RegionFacts> {
         let explanation = planner.explain_region(now, region.meta.id)?;
+        let has_peer = |store| region.meta.peers.iter().any(|peer| peer.store == store);
+        let is_own = |link: &BrokenLink| has_peer(link.from) && has_peer(link.to);
         Some(RegionFacts {
+            broken_links: planner.serving(now).broken_links().filter(is_own).collect(),
             now,
             explanation,
             fit: planner.region_fit(now, region),
@@ -82,7 +89,7 @@ impl Clock {
 
 /// Explains the state of a Region. `wall_ms` is the current wall time, in ms since 1970.
 pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
-    let RegionFacts { now, explanation, fit, merge_obstacles, max_store_down_ms } = facts;
+    let RegionFacts { now, explanation, fit, merge_obstacles, broken_links, max_store_down_ms } = facts;
     let lost = Some(fit.voters()).filter(|voters| !voters.has_majority);
     let clock = Clock { now, wall_ms };
     let id = view.meta.id;
@@ -91,6 +98,9 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
     let leader = fit.peers().iter().find(|p| p.health.leads).filter(|_| lost.is_none());
     let silent_ms = leader.and_then(|leader| leaderless_ms(view.last_heartbeat, &leader.health.store, now));
     let mut lines: Vec<Reason> = silent_ms.map(silent_line).into_iter().collect();
+    lines.extend(
+        broken_links.iter().map(|it| Reason { text: broken_links::describe(it), ..Reason::default() }),
+    );
     let replaced = replaced(lost.as_ref(), max_store_down_ms);
     lines.extend(fit.peers().iter().filter_map(|p| peer::line(p, now, &replaced)));
     // Without a majority the planner's reasons do not matter.
@@ -100,7 +110,10 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
     let refusals =
         explanation.now.iter().find(is_about_the_rule).map_or(&explanation.now[..], std::slice::from_ref);
     lines.extend(refusals.iter().filter(|_| lost.is_none()).map(reason));
-    let healthy = explanation.is_healthy && silent_ms.is_none() && !fit.peers().iter().any(|p| unhealthy(&p));
+    let healthy = explanation.is_healthy
+        && silent_ms.is_none()
+        && broken_links.is_empty()
+        && !fit.peers().iter().any(|p| unhealthy(&p));
     let voters = view.meta.peers.iter().filter(|p| p.role == PeerRole::Voter).count();
     let mut next: Vec<String> =
         fit.peers().iter().filter(unhealthy).map(|p| format!("pd-ctl why store {}", p.peer.store)).collect();
@@ -111,6 +124,9 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
     let summary = match (&lost, silent_ms) {
         (Some(lost), _) => without_majority(id, &fit, lost),
         (None, Some(ms)) => without_leader(view, ms),
+        (None, None) if !broken_links.is_empty() => {
+            format!("region {id} has replicas that cannot reach each other")
+        }
         (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted, &lines),
     };
     if let Some(line) =

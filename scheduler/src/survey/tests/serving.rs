@@ -50,6 +50,22 @@ fn a_store_must_not_stop_while_the_other_two_cannot_reach_each_other() {
 }
 
 #[test]
+fn broken_links_cost_the_quorum_only_if_no_replica_reaches_a_majority() {
+    let after = |seconds, links: &[(u64, u64)]| {
+        let mut scene = Scene::new(3, 2);
+        for &(from, to) in links {
+            scene.planner.handle_network_scores(scene.now, StoreId(from), &[(StoreId(to), 100)]).unwrap();
+        }
+        scene.pass(seconds);
+        let partition = scene.planner.serving(scene.now).partition();
+        (partition.links.len(), partition.without_quorum)
+    };
+    assert_eq!(after(20, &[(2, 1), (3, 1)]), (2, 0), "stores 2 and 3 elect a leader");
+    assert_eq!(after(20, &[(2, 1), (3, 2), (1, 3)]), (3, 2));
+    assert_eq!(after(0, &[(2, 1), (3, 2), (1, 3)]), (0, 0), "one report proves nothing");
+}
+
+#[test]
 fn one_of_several_learners_must_work() {
     let mut scene = Scene::new(3, 1);
     scene.reports[0] = report(1, "", "", (6, 6), &[1, 2, 3]);

@@ -58,10 +58,13 @@ async fn gc_stays_before(barrier: u64, member: &Member, cluster_id: u64) -> Resu
     let header = Some(RequestHeader { cluster_id, ..Default::default() });
     let request =
         AdvanceTxnSafePointRequest { header: header.clone(), keyspace_scope: None, target: barrier + MINUTE };
-    ensure!(pd.advance_txn_safe_point(request).await?.get_ref().new_txn_safe_point == barrier);
-    let request = AdvanceGcSafePointRequest { header, keyspace_scope: None, target: barrier };
+    let target = pd.advance_txn_safe_point(request).await?.get_ref().new_txn_safe_point;
+    // The service moves on between the collector's two calls.
+    ensure!(grants_barrier(&member.client_url(), cluster_id, "cdc", barrier + 30 * MINUTE).await?);
+    let request = AdvanceGcSafePointRequest { header, keyspace_scope: None, target };
     let response = pd.advance_gc_safe_point(request).await?.into_inner();
     ensure!(response.new_gc_safe_point == 0 && response.header.is_some_and(|it| it.error.is_none()));
+    ensure!(!grants_barrier(&member.client_url(), cluster_id, "br", barrier + 5 * MINUTE).await?);
     until(member, "status --all", "GC_UNCONFIRMED").await
 }
 

@@ -507,6 +507,11 @@ impl GcState {
     /// How far the transaction safe point may move towards `target`, which is not behind it.
     fn advance(&self, target: u64, now_s: i64) -> TxnAdvance {
         let old = self.txn_safe_point;
+        // The lost group may have passed such a barrier long ago. If the safe point moved there, the collector
+        // would follow it and so end the doubt of the recovery.
+        if self.unconfirmed_barrier(now_s).is_some_and(|barrier| barrier.ts <= target) {
+            return TxnAdvance { old, new: old, blocker: self.blocker(now_s).filter(|_| old < target) };
+        }
         let blocker = self.blocker(now_s).filter(|blocker| blocker.ts() < target);
         // A TiDB server or an earlier version may have set a barrier below the transaction safe point. Such a
         // barrier stops the safe point, but does not move it back.
@@ -594,6 +599,23 @@ mod tests {
         let no_barriers = |state: &mut GcState| state.global_barriers.clear();
         assert_eq!(reached(900, no_barriers), (500, Some("tidb_min_start_ts_tidb".into())));
         assert_eq!(reached(900, |state| state.min_start_ts.clear()), (900, None));
+    }
+
+    #[test]
+    fn nothing_that_was_recovered_moves_a_safe_point() {
+        let recovery = Some(pd_kv::restore::Recovery { at_ms: 1, ..Default::default() });
+        let mut state = GcState { gc_safe_point: 50, recovery, is_txn_recovered: true, ..state() };
+        assert_eq!([300, 900].map(|target| state.advance(target, NOW_S).new), [100, 100]);
+        assert_eq!([100, 300].map(|target| state.reached(target, NOW_S)), [50, 50]);
+
+        state.barriers.clear();
+        state.global_barriers.clear();
+        assert_eq!(
+            state.reached(100, NOW_S),
+            50,
+            "the collector follows the recovered transaction safe point"
+        );
+        assert_eq!((state.advance(200, NOW_S).new, state.reached(200, NOW_S)), (200, 200));
     }
 
     #[test]

@@ -49,6 +49,8 @@ pub struct GcState {
     pub min_start_ts: Vec<(String, u64)>,
     /// Set after a recovery, until the GC safe point advances. The lost group's may have been higher.
     pub(super) recovery: Option<Recovery>,
+    /// Whether the transaction safe point still dates from before that recovery.
+    pub(super) is_txn_recovered: bool,
     /// The record of the transaction safe point. Other programs write it, too.
     pub(super) txn_record: Option<Bytes>,
 }
@@ -117,12 +119,6 @@ impl GcScope {
         }
     }
 
-    /// TiDB remembers its last safe point and never sets a lower one, so the next one ends the doubt.
-    fn unconfirmed_recovery(self, kv: &Kv, keys: &Keys) -> Result<Option<Recovery>, GcError> {
-        let Some((recovery, revision)) = Recovery::read(kv, keys)? else { return Ok(None) };
-        Ok(kv.get(&self.gc_key(keys))?.is_none_or(|it| it.mod_revision <= revision).then_some(recovery))
-    }
-
     /// The GC safe point, or 0 if it was never set.
     pub(crate) fn read_gc(self, kv: &Kv, keys: &Keys) -> Result<u64, GcError> {
         let key = self.gc_key(keys);
@@ -148,8 +144,17 @@ impl GcScope {
         let gc_safe_point = self.read_gc(kv, keys)?;
         // A client can lower the record, but the versions below the GC safe point may already be gone.
         let txn_safe_point = txn_safe_point.max(gc_safe_point);
-        let recovery = self.unconfirmed_recovery(kv, keys)?;
-        Ok(GcState { gc_safe_point, txn_safe_point, recovery, txn_record, ..GcState::default() })
+        let mut state = GcState { gc_safe_point, txn_safe_point, txn_record, ..GcState::default() };
+
+        // A collector never chooses a lower safe point than before, so its next one ends the doubt.
+        if let Some((recovery, revision)) = Recovery::read(kv, keys)? {
+            let is_recovered =
+                |key: &Bytes| kv.get(key).map(|it| it.is_none_or(|it| it.mod_revision <= revision));
+            let gc_key = self.gc_key(keys);
+            state.recovery = is_recovered(&gc_key)?.then_some(recovery);
+            state.is_txn_recovered = state.recovery.is_some() && is_recovered(&txn_key)?;
+        }
+        Ok(state)
     }
 
     pub fn read(self, kv: &Kv, keys: &Keys) -> Result<GcState, GcError> {
@@ -183,10 +188,11 @@ impl GcState {
         floor.max(self.txn_safe_point)
     }
 
-    /// The GC safe point after a request for `target`. It does not advance to a barrier that the lost group
-    /// may have passed long ago, because that would end the doubt of a recovery.
+    /// The GC safe point after a request for `target`. It does not advance to a barrier or a transaction
+    /// safe point that the lost group may have passed long ago, because that would end the doubt of a recovery.
     pub(super) fn reached(&self, target: u64, now_s: i64) -> u64 {
-        if self.unconfirmed_barrier(now_s).is_some_and(|barrier| barrier.ts <= target) {
+        let is_recovered = self.is_txn_recovered && target <= self.txn_safe_point;
+        if is_recovered || self.unconfirmed_barrier(now_s).is_some_and(|barrier| barrier.ts <= target) {
             return self.gc_safe_point;
         }
         target.min(self.oldest_barrier_ts(now_s)).max(self.gc_safe_point)

@@ -105,6 +105,9 @@ impl Failure {
             {
                 "this member requires TLS: pass --cacert, --cert and --key".to_owned()
             }
+            FailureKind::Refused(_) if self.says(&["preparing to continue alone"]) => {
+                "try again in a few seconds".to_owned()
+            }
             FailureKind::Refused(_) if self.says(&["server not started"]) => {
                 "start the members that it is waiting for, or check that their URLs are correct".to_owned()
             }

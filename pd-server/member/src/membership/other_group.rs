@@ -141,6 +141,17 @@ pub(crate) async fn running(tls: &Tls, members: &[Member], cluster_id: u64) -> V
     join_all(asked).await.into_iter().flatten().collect()
 }
 
+/// The URL of one of these members at which a new one responds that has not yet restored its cluster.
+pub(crate) async fn starting<'a>(tls: &Tls, members: &'a [Member]) -> Option<&'a String> {
+    let urls = Vec::from_iter(members.iter().filter_map(|it| it.client_urls.first()));
+    let responses = join_all(Vec::from_iter(urls.iter().map(|url| who_responds(tls, url)))).await;
+    let is_new = |response: &ProbeResult| match response {
+        ProbeResult::Member { id, cluster: 0 } => members.iter().all(|it| it.id != *id),
+        _ => false,
+    };
+    urls.into_iter().zip(responses).find_map(|(url, response)| is_new(&response).then_some(url))
+}
+
 async fn running_at(tls: &Tls, url: &str, cluster_id: u64) -> Option<Running> {
     let ProbeResult::Member { id, cluster } = who_responds(tls, url).await else { return None };
     (cluster == cluster_id).then(|| Running { id, url: url.to_owned() })

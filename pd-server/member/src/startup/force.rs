@@ -166,6 +166,9 @@ async fn objection(
             "the cluster has already been continued at {url}; start this member with an empty --data-dir and --join"
         ));
     }
+    if let Some(url) = other_group::starting(&config.tls, &members).await {
+        return Some(format!("a new group is starting at {url}, and only one member may continue"));
+    }
     let others: Vec<Member> = members.into_iter().filter(|it| it.id != record.member_id).collect();
     let responses =
         join_all(Vec::from_iter(others.iter().map(|it| other_group::get_members(&config.tls, it)))).await;

@@ -175,7 +175,8 @@ impl Play<'_> {
         self.cluster.member(leader).kill()?;
         self.event(&format!("{name} killed"));
         self.faults.leader_kills.push(now);
-        self.gone = Some((now, name));
+        // A response that was already on its way must not count as the recovery.
+        self.gone = Some((Instant::now(), name));
         Ok(())
     }
 
@@ -183,7 +184,7 @@ impl Play<'_> {
     fn report_new_leader(&mut self) {
         let Some((killed, name)) = &self.gone else { return };
         let results = self.up.probes.results();
-        if results.last_response().is_none_or(|at| at <= *killed) {
+        if results.last_served().is_none_or(|at| at <= *killed) {
             return;
         }
         let window = super::load::Window { from: *killed, to: Instant::now() };

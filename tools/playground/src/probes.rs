@@ -37,6 +37,7 @@ pub struct ProbeResults {
 struct ProbeRate {
     times: VecDeque<Duration>,
     last_response: Option<Instant>,
+    last_served: Option<Instant>,
     last_error: String,
 }
 
@@ -48,9 +49,9 @@ impl ProbeResults {
         times.get(times.len() * 99 / 100).copied().unwrap_or_default()
     }
 
-    /// The time of the last response to the client with one request in flight.
-    pub fn last_response(&self) -> Option<Instant> {
-        self.pace().last_response
+    /// When the client with one request in flight sent the last request that got a response.
+    pub fn last_served(&self) -> Option<Instant> {
+        self.pace().last_served
     }
 
     pub fn last_error(&self) -> String {
@@ -68,6 +69,7 @@ impl ProbeResults {
     fn responded(&self, asked: Instant) {
         let now = Instant::now();
         let mut pace = self.pace();
+        pace.last_served = Some(asked);
         if let Some(last) = pace.last_response.replace(now) {
             self.gaps.waited(last, now);
         }

@@ -44,8 +44,10 @@ use routes::Shared;
 use snapshot_poller::SnapshotPoller;
 use stream::Streams;
 
-/// The path of the page.
+/// The path of the page, which a proxy may publish.
 pub const PREFIX: &str = "/dashboard";
+/// Another path of the page, which a proxy that was set up for TiDB Dashboard does not forward.
+pub const DIRECT_PREFIX: &str = "/pd/ui";
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -128,7 +130,7 @@ impl Dashboard {
 
 fn prefixes(options: &Options) -> Vec<String> {
     let more = options.prefix.as_ref().filter(|more| *more != PREFIX && check_prefix(more).is_ok());
-    let all = [PREFIX.to_owned()].into_iter().chain(more.cloned());
+    let all = [PREFIX.to_owned(), DIRECT_PREFIX.to_owned()].into_iter().chain(more.cloned());
     all.filter(|_| options.page).collect()
 }
 

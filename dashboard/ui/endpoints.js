@@ -16,6 +16,8 @@ const LEARN_MS = 60_000;
 const RESPONSE_MS = 1_000;
 /** Head start of the current member over the others, so that the page does not switch without need. */
 const HEAD_START_MS = 200;
+/** The page's path on other members. A page under /pd/ui/ stays there, because /dashboard/ may show no data. */
+const PATH = globalThis.location?.pathname.endsWith("/pd/ui/") ? "/pd/ui/" : "/dashboard/";
 
 /** The other members, by their client URLs. */
 export const others = signal(/** @type {Endpoint[]} */ ([]));
@@ -38,7 +40,7 @@ async function learn() {
     others.value = known
       .filter(({ url }) => url !== location.origin)
       .slice(0, OTHERS_MAX)
-      .map((it) => ({ ...it, api: `${it.url}/dashboard/pd/api/v2/` }));
+      .map((it) => ({ ...it, api: `${it.url}${PATH}pd/api/v2/` }));
   } catch {
     // The list from before stays.
   }

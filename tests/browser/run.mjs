@@ -10,6 +10,7 @@ import { ON_CALL } from "./on_call.mjs";
 import { canned, runAll } from "./parts.mjs";
 import { PICTURE } from "./picture.mjs";
 import { SILENT_MEMBERS } from "./silent_members.mjs";
+import { unpublished } from "./unpublished.mjs";
 import { UNUSUAL } from "./unusual.mjs";
 
 const urls = (process.env.PAGES ?? "").split(",").filter(Boolean);
@@ -26,6 +27,7 @@ const READING = {
 };
 /** These change the group, and check how soon the page shows it. */
 const CHANGING = {
+  unpublished: (browser) => unpublished(browser, urls[0]),
   storeDies: (browser) => storeDies(browser, urls[2]),
   leaderDies,
   membersDie,

@@ -13,4 +13,5 @@ pub mod stalled_client;
 pub mod switch;
 pub mod tikv_pd;
 pub mod timestamp_clients;
+pub mod web_page;
 pub mod writes;

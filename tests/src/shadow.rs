@@ -13,6 +13,7 @@ use proto::pdpb::pd_client::PdClient;
 use serde_json::Value;
 use testkit::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports};
 
+use crate::web_page;
 use crate::writes::{WritePlan, Writers};
 
 const STORES: usize = 4;
@@ -50,7 +51,7 @@ pub async fn watch_a_group_of(program: &Path) -> Result<()> {
     let mut shadow = start(&cluster, &urls[follower], &url)?;
     let status = says(&url, "status", 0, &["ok  cluster", "a shadow of", &urls[follower]]).await?;
     ensure!(status.contains("note: this is a shadow of") && status.contains(" s old"), "{status}");
-    says(&url, "shadow report", 0, &["Nothing prevents a switch", "no replica moves"]).await?;
+    says(&url, "shadow report", 0, &["Nothing prevents a switch", "no replica moves", "/dashboard"]).await?;
     let (store, held) = replicas.into_iter().max_by_key(|(_, held)| *held).context("no replicas")?;
     let drain = http::get_json(&format!("{url}/pd/api/v2/forecast?drain={store}")).await?;
     ensure!(drain["moves"] == held && drain["causes"][0]["cause"] == "replace-rule-offline-peer", "{drain}");
@@ -85,7 +86,8 @@ pub async fn watch_a_group_of(program: &Path) -> Result<()> {
     says(&url, "plan set replica-schedule-limit 4", 0, &["permanently removed"]).await?;
     says(&url, "shadow report", 0, &["schedule.high-space-ratio = 0.6"]).await?;
 
-    let page = String::from_utf8(http::get(&format!("{url}/dashboard/")).await?.to_vec())?;
+    web_page::is_closed(&url).await?;
+    let page = String::from_utf8(http::get(&format!("{url}/pd/ui/")).await?.to_vec())?;
     ensure!(page.contains("shadow of http"), "{page}");
 
     // Without tikv/pd, the stores keep their last state instead of all looking dead.

@@ -53,6 +53,7 @@ fn routes() -> Vec<Route> {
         member::routes(),
         placement::routes(),
         region::routes(),
+        routing::published::routes(),
         scheduling::routes(),
         store::routes(),
         tenant::routes(),

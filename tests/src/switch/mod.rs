@@ -20,6 +20,7 @@ use serde_json::json;
 pub use self::clients::Clients;
 pub use self::sites::Sites;
 use crate::timestamp_clients::TimestampClients;
+use crate::web_page;
 use crate::writes::{WritePlan, Writers};
 use testkit::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http};
 
@@ -130,6 +131,8 @@ async fn switch(sites: &mut Sites, round: usize) -> Result<()> {
     let (late, gone) = (format!("/late/{round}"), format!("/gone/{round}"));
     write(&sites.url(last), &gone, Some("1")).await?;
     sites.replace(first, if round == 1 { &TAKEOVER } else { &[] }).await?;
+    // In the second round, the choice from before the hand-back no longer counts.
+    web_page::is_closed(&sites.url(first)).await?;
     let database = sites.cluster.members()[first].data().join("member/snap/db");
     let old_data = std::fs::read(&database)?;
     for index in [second, last] {
@@ -158,6 +161,9 @@ async fn switch(sites: &mut Sites, round: usize) -> Result<()> {
     write_after_fence(&sites.url(last), &gone, None).await?;
     sites.replace(second, if round == 1 { &JOIN } else { &[] }).await?;
     sites.replace(last, &[]).await?;
+    web_page::is_closed(&sites.url(last)).await?;
+    web_page::publish(&sites.url(first), "on").await?;
+    web_page::is_open(&sites.url(last)).await?;
     let found = (read(&sites.url(first), &late).await?, read(&sites.url(first), &gone).await?);
     ensure!(found == (Some("1".to_owned()), None), "{found:?}");
 
@@ -320,6 +326,7 @@ pub async fn after_an_upgrade(program: PathBuf, released: &Path, replaced: usize
         sites.replace(index, &[]).await?;
     }
     write_after_fence(&sites.url(2), "/after", Some("1")).await?;
+    web_page::is_closed(&sites.url(0)).await?;
     go_back(&mut sites, false).await?;
     for key in ["/before", "/after"] {
         ensure!(read(&sites.url(0), key).await?.is_some(), "{key} is lost after {replaced} members");

@@ -21,6 +21,7 @@ use testkit::cluster::{
 use testkit::etcd::EtcdClient;
 use tests::tikv_pd::TikvPd;
 use tests::timestamp_clients::TimestampClients;
+use tests::web_page;
 use tests::writes::{WritePlan, Writers};
 
 const STORES: usize = 4;
@@ -155,6 +156,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     ensure!((regions, stores) == (old.regions() as u64, old.stores() as u64), "{report}");
     ensure!(count("goes_along", "keys of other programs") == 251, "{report}");
     ensure!(count("stays_behind", "records with a lease") == 1, "the leader's: {report}");
+    ensure!(report["notes"].to_string().contains("publish-web-page"), "{report}");
     ensure!(!old.is_fenced(), "the check changes something");
 
     let mut cluster = new_member(Setup::of_a_test(1, 0), &old)?;
@@ -175,6 +177,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
 
     let url = cluster.endpoints().remove(0);
     check_settings(&url).await?;
+    web_page::is_closed(&url).await?;
     let mut etcd = EtcdClient::connect(&url).await?.kv();
     for (key, expected) in [("/tidb/stats/249", Some("kept")), ("/topology/tidb/a/ttl", Some("1"))] {
         let found = etcd.range(RangeRequest { key: key.into(), ..Default::default() }).await?.into_inner();
@@ -402,7 +405,26 @@ async fn records_from_v5_and_v6_mean_what_they_would_after_an_upgrade() -> Resul
     // Store 7 has the address of the tombstone, which v5 has left without `node_state`.
     let client = cluster.client().await?;
     client.put_store(client.get_store(7).await?.0).await?;
+    page_stays_closed_after_a_restore(&mut cluster).await?;
     cluster.passed()
+}
+
+/// Expects a single member whose last two arguments are `--take-over` and its directory.
+async fn page_stays_closed_after_a_restore(cluster: &mut Cluster) -> Result<()> {
+    let url = cluster.endpoints().remove(0);
+    web_page::is_closed(&url).await?;
+    let file = cluster.directory().join("backup").display().to_string();
+    let data = cluster.members()[0].data().display().to_string();
+    let saved = binaries::run_pd_ctl(&["-u", &url, "snapshot", "save", &file])?;
+    ensure!(saved.status.success(), "{}", binaries::printed(&saved));
+    cluster.member(0).kill()?;
+    std::fs::remove_dir_all(&data)?;
+    let restored = binaries::run_pd_ctl(&["-u", &url, "snapshot", "restore", &file, "--data-dir", &data])?;
+    ensure!(restored.status.success(), "{}", binaries::printed(&restored));
+    let arguments = &mut cluster.member(0).process_mut().start_mut().arguments;
+    arguments.truncate(arguments.len() - 2);
+    cluster.start_members()?;
+    web_page::is_closed(&url).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

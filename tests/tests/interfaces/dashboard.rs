@@ -10,6 +10,7 @@ use pd_client::Client;
 use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
 use testkit::pages::{Events, Pages};
 use tests::membership::under_one_leader;
+use tests::web_page;
 use tokio::task::JoinHandle;
 
 /// All routes of the dashboard and the v2 API. Some are repeated with the dashboard's prefix.
@@ -193,7 +194,7 @@ async fn without_the_variable_nothing_panics_and_off_is_off() -> Result<()> {
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
     let url = cluster.member(0).client_url();
-    for path in ["/dashboard", "/dashboard/", "/dashboard/pd/api/v2/stores"] {
+    for path in ["/dashboard", "/dashboard/", "/dashboard/pd/api/v2/stores", "/pd/ui/"] {
         let (status, _) = http::request(Method::GET, &format!("{url}{path}")).await?;
         ensure!(status == StatusCode::NOT_FOUND, "{path}: {status}");
     }
@@ -341,7 +342,7 @@ async fn the_page_s_own_places_only_read() -> Result<()> {
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
     let url = cluster.member(0).client_url();
-    for place in ["/dashboard", "/ops/pd"] {
+    for place in ["/dashboard", "/ops/pd", "/pd/ui"] {
         let page = http::get(&format!("{url}{place}/")).await?;
         let page = String::from_utf8(page.to_vec())?;
         ensure!(page.contains("data-api=\"pd/api/v2/\"") && !page.contains("{{"), "{page}");
@@ -353,5 +354,17 @@ async fn the_page_s_own_places_only_read() -> Result<()> {
             bail!("{change}: {status}: {body:?}");
         }
     }
+
+    // Closing the public prefixes also ends their streams.
+    let stream = format!("{url}/ops/pd/pd/api/v2/stream");
+    let close = async {
+        let metrics = format!("{url}/metrics");
+        let is_open = async || http::expect("GET", &metrics, "", 200, "pd_dashboard_streams 1").await;
+        eventually("the stream", TIMEOUT, is_open).await?;
+        web_page::publish(&url, "off").await
+    };
+    tokio::try_join!(http::get(&stream), close)?;
+    web_page::is_closed(&url).await?;
+    http::expect("GET", &stream, "", 403, "NOT_PUBLISHED").await?;
     cluster.passed()
 }

@@ -7,10 +7,11 @@ use dashboard::Dashboard;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::ORIGIN;
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use pd_app::AppState;
 use pd_front::{Api, Audit, Cost, Endpoint, Need, Policy, Rejection, RequestContext, Responder};
 
+use super::published::{self, Closed};
 use super::table::{Match, with_path};
 use super::{Lane, Route, RouteTable, body_limit, long_responses, other_sites, proxy, rejection, shadow};
 use crate::etcd_gateway::{self, Gateway};
@@ -19,6 +20,7 @@ pub struct HttpApi {
     shared: Arc<Shared>,
     /// `None` in a shadow, or if the configuration turns it off.
     gateway: Option<Gateway>,
+    page_prefixes: Vec<String>,
 }
 
 /// What the endpoints of all routes share.
@@ -33,22 +35,32 @@ impl HttpApi {
     pub fn new(app: &AppState, table: RouteTable, dashboard: Arc<Dashboard>, grpc: Arc<dyn Api>) -> Self {
         let has_gateway = app.pd.config.has_etcd_gateway() && app.pd.shadow.is_none();
         let gateway = has_gateway.then(|| Gateway::new(Arc::clone(&grpc)));
-        Self { shared: Arc::new(Shared { app: app.clone(), table, dashboard, grpc }), gateway }
+        let page_prefixes = dashboard.prefixes();
+        Self { shared: Arc::new(Shared { app: app.clone(), table, dashboard, grpc }), gateway, page_prefixes }
     }
 }
 
 impl Api for HttpApi {
     fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
+        if published::climbs_into(request.uri().path(), &self.page_prefixes) {
+            return Ok(UnknownPath::of(request.method()));
+        }
         if let Some(gateway) = self.gateway.as_ref().filter(|_| etcd_gateway::has_path(request.uri())) {
             return gateway.route(request);
         }
         let method = request.method().clone();
         Ok(match self.shared.table.find(&method, request.uri_mut()) {
-            Some(Match { route, prefix_bytes }) => {
-                let policy = route.policy_of(request.uri());
-                Arc::new(RouteEndpoint { api: Arc::clone(&self.shared), route, policy, prefix_bytes })
+            Some(Match { route, prefix_bytes, is_published }) => {
+                let (api, policy) = (Arc::clone(&self.shared), route.policy_of(request.uri()));
+                if is_published && api.app.pd.replicated_config.now().is_page_published() == Some(false) {
+                    Arc::new(Closed {
+                        is_page: published::is_page(request.uri().path(), &self.page_prefixes),
+                    })
+                } else {
+                    Arc::new(RouteEndpoint { api, route, policy, prefix_bytes, is_published })
+                }
             }
-            None => Arc::new(UnknownPath(if method.is_safe() { Need::Read } else { Need::Admin })),
+            None => UnknownPath::of(&method),
         })
     }
 }
@@ -59,6 +71,7 @@ pub struct RouteEndpoint {
     route: Arc<Route>,
     policy: Policy,
     prefix_bytes: usize,
+    is_published: bool,
 }
 
 impl Endpoint for RouteEndpoint {
@@ -91,6 +104,15 @@ impl Endpoint for RouteEndpoint {
             *request.uri_mut() = uri;
         }
         async move {
+            let config = &self.api.app.pd.replicated_config;
+            if self.is_published
+                && let Some(reason) = published::reason_to_hide(config).await
+            {
+                let path = request.uri().path();
+                let is_page =
+                    self.prefix_bytes == 0 && published::is_page(path, &self.api.dashboard.prefixes());
+                return reason.response(request.method(), is_page);
+            }
             let origin = request.headers().get(ORIGIN).filter(|_| request.method().is_safe()).cloned();
             let work = |request| Arc::clone(&self).respond(request, context).boxed();
             let mut response =
@@ -98,7 +120,7 @@ impl Endpoint for RouteEndpoint {
             if let Some(origin) = origin {
                 other_sites::allow_members(&self.api.app.pd.members, origin, response.headers_mut());
             }
-            response
+            if self.is_published { published::end_when_closed(config, response) } else { response }
         }
         .boxed()
     }
@@ -149,6 +171,12 @@ impl RouteEndpoint {
 
 /// Responds with status 404 to a caller that has this role.
 struct UnknownPath(Need);
+
+impl UnknownPath {
+    fn of(method: &Method) -> Arc<dyn Endpoint> {
+        Arc::new(Self(if method.is_safe() { Need::Read } else { Need::Admin }))
+    }
+}
 
 impl Endpoint for UnknownPath {
     fn policy(&self) -> Policy {

@@ -8,6 +8,7 @@ mod leader_connection;
 mod long_responses;
 pub mod other_sites;
 mod proxy;
+pub mod published;
 pub mod rejection;
 mod route;
 mod session;

@@ -32,12 +32,15 @@ struct Resource {
     other_writes: Arc<Route>,
     /// The length of the web page's prefix, if the path is below it.
     prefix_bytes: usize,
+    is_published: bool,
 }
 
 pub(super) struct Match {
     pub route: Arc<Route>,
     /// The length of the web page's prefix, which the handler and the leader must not see.
     pub prefix_bytes: usize,
+    /// The path is below a prefix of the web page that a proxy may publish.
+    pub is_published: bool,
 }
 
 impl RouteTable {
@@ -54,18 +57,22 @@ impl RouteTable {
             let Some(first) = routes.first() else { continue };
             if let Some(rest) = path.strip_prefix(dashboard::PREFIX) {
                 for prefix in page_prefixes {
-                    table.insert(&format!("{prefix}{rest}"), Resource::new(first, routes.clone(), 0))?;
+                    table.insert_below(prefix, rest, Resource::new(first, routes.clone(), 0))?;
                 }
                 continue;
             }
             for prefix in page_prefixes {
                 let reads = routes.iter().filter(|route| route.method == Method::GET).map(below_page);
-                let resource = Resource::new(first, reads.collect(), prefix.len());
-                table.insert(&format!("{prefix}{path}"), resource)?;
+                table.insert_below(prefix, &path, Resource::new(first, reads.collect(), prefix.len()))?;
             }
             table.insert(&path, Resource::new(first, routes.clone(), 0))?;
         }
         Ok(table)
+    }
+
+    fn insert_below(&mut self, prefix: &str, path: &str, resource: Resource) -> Result<(), InsertError> {
+        let is_published = prefix != dashboard::DIRECT_PREFIX;
+        self.insert(&format!("{prefix}{path}"), Resource { is_published, ..resource })
     }
 
     fn insert(&mut self, path: &str, resource: Resource) -> Result<(), InsertError> {
@@ -89,7 +96,11 @@ impl RouteTable {
         let method = if method == Method::HEAD { &Method::GET } else { method };
         let other = if method.is_safe() { &resource.other_reads } else { &resource.other_writes };
         let route = resource.routes.iter().find(|route| route.method == method).unwrap_or(other);
-        Some(Match { route: Arc::clone(route), prefix_bytes: resource.prefix_bytes })
+        Some(Match {
+            route: Arc::clone(route),
+            prefix_bytes: resource.prefix_bytes,
+            is_published: resource.is_published,
+        })
     }
 
     /// The name under which requests with this method and path are rate-limited. `None` if they cannot be.
@@ -134,6 +145,7 @@ impl Resource {
             other_writes: with_need(need_of(false)),
             routes: routes.into_iter().map(Arc::new).collect(),
             prefix_bytes,
+            is_published: false,
         }
     }
 }

@@ -5,7 +5,7 @@ use pd_front::Need::{Admin, Nothing, Operate, Read};
 use super::*;
 
 fn table() -> RouteTable {
-    RouteTable::new(crate::routes(), &["/dashboard".to_owned(), "/ops/pd".to_owned()]).unwrap()
+    RouteTable::new(crate::routes(), &["/dashboard", "/pd/ui", "/ops/pd"].map(str::to_owned)).unwrap()
 }
 
 /// Makes each change of a policy visible in a review. The tests of roles read the file too.
@@ -80,6 +80,20 @@ fn a_request_needs_the_role_of_the_route_that_handles_it() {
         let mut uri = uri.parse().unwrap();
         let found = table.find(&method.parse().unwrap(), &mut uri);
         assert_eq!(found.map(|found| found.route.policy_of(&uri).need), need, "{request}");
+    }
+}
+
+#[test]
+fn every_route_counts_as_published_exactly_below_the_public_prefixes() {
+    let table = table();
+    for route in crate::routes().iter().filter(|route| !route.path.starts_with(dashboard::PREFIX)) {
+        let path = route.path.replace(['{', '*', '}'], "");
+        for (prefix, expected) in
+            [("", false), ("/pd/ui", false), ("/dashboard", true), ("//dashboard", true), ("/ops/pd", true)]
+        {
+            let found = table.find(&route.method, &mut format!("{prefix}{path}").parse().unwrap());
+            assert_eq!(found.map(|found| found.is_published), Some(expected), "{prefix}{path}");
+        }
     }
 }
 

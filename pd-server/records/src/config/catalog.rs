@@ -18,7 +18,8 @@ static CATALOG: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     // tikv/pd shows the shared sections between the sections of a member.
     let place = |setting: &Setting| {
         let section = match setting.section() {
-            "schedule" | "replication" | "pd-server" | "cluster-version" | "reported-version" => "metric",
+            "schedule" | "replication" | "pd-server" | "cluster-version" | "reported-version"
+            | "publish-web-page" => "metric",
             "label-property" => "security",
             "replication-mode" | "keyspace" | "micro-service" => "dashboard",
             own => own,

@@ -35,6 +35,8 @@ sections! {
             "lowest version of any store; older stores are rejected", form: own::cluster_version;
         reported_version: String = String::new(), AtOnce, "version that PD reports to clients; if empty, the cluster version",
             possible: "a version such as 8.5.3, or empty", form: own::reported_version;
+        publish_web_page: String = "auto".into(), AtOnce,
+            "whether /dashboard shows data; auto means on, unless the cluster came from tikv/pd", range: "auto|on|off";
         label_property: Option<LabelProperties> = None, AtOnce,
             "store labels with a special meaning; a store that matches a reject-leader label gets no leaders", form: own::label_properties,
             changed_by: Some("use POST /pd/api/v1/config/label-property");

@@ -29,6 +29,7 @@ mod origin;
 mod own;
 #[cfg(test)]
 mod page;
+mod published_page;
 mod range;
 mod record;
 mod replicated_config;
@@ -61,6 +62,7 @@ use pd_kv::data_dir;
 use pd_kv::redaction::{Redaction, user_data};
 pub use pd_process::Flags;
 pub use pd_process::logging::{LogConfig, LogFormat, LogLevel, Rotation};
+pub use published_page::mark_as_inherited;
 pub use record::caller;
 pub use replicated_config::{ConfigChangeError, ReplicatedConfig};
 use serde_json::Value;

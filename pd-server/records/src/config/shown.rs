@@ -13,11 +13,12 @@ use super::{ClusterConfig, Config, Flags, LogLevel, catalog, document};
 
 /// Settings that are omitted unless they are set. tikv/pd does the same with the first, and does not have the
 /// others.
-const LEFT_OUT: [&str; 12] = [
+const LEFT_OUT: [&str; 13] = [
     HALT_SCHEDULING,
     "backup.dir",
     "backup.interval",
     "backup.keep",
+    "publish-web-page",
     "reported-version",
     "security.allow-plain-text",
     "security.roles.read",

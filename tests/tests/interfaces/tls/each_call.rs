@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Empty, Full};
 use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request};
 use hyper_util::client::legacy::Client as HttpClient;
@@ -18,7 +18,7 @@ use tls::{Protocol, Tls};
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::{REQUEST_MAX, ROLES, channel, connect, is_denied, prepare};
+use super::{REQUEST_MAX, ROLES, ask, channel, connect, is_denied, prepare};
 
 /// The policies of all calls and routes. Unit tests of the two crates keep these files current.
 const CALLS: &str = include_str!("../../../../pd-server/grpc/policies.tsv");
@@ -146,5 +146,28 @@ async fn each_role_gets_exactly_its_calls_and_routes() -> Result<()> {
         tokio::try_join!(try_calls(&tls, url, meets), try_routes(&tls, url, meets), keys)
             .with_context(|| format!("with the certificate {name:?}"))?;
     }
+    try_closed_page(&authority, url).await?;
     cluster.passed()
+}
+
+/// No role opens a prefix that is not published, because a proxy lends its certificate to every visitor.
+async fn try_closed_page(authority: &Authority, url: &str) -> Result<()> {
+    let tls = |name| anyhow::Ok(Tls::client(authority.issue(name, name, VALID)?)?);
+    let (admin, stranger) = (tls("admin")?, tls("stranger")?);
+    let client =
+        HttpClient::builder(TokioExecutor::new()).build(admin.connector(Protocol::Http1, REQUEST_MAX));
+    let body = Full::<Bytes>::from(r#"{"publish-web-page": "off"}"#);
+    let changed = client.request(Request::post(format!("{url}/pd/api/v1/config")).body(body)?).await?;
+    ensure!(changed.status() == 200, "{changed:?}");
+    for (tls, path, status, text) in [
+        (&admin, "/dashboard/pd/api/v1/config", 403, "NOT_PUBLISHED"),
+        (&admin, "/pd/ui/pd/api/v1/config", 200, "data-dir"),
+        (&stranger, "/dashboard/", 200, "not published"),
+        (&stranger, "/pd/ui/", 403, "this needs"),
+        (&stranger, "/pd/ui/pd/api/v1/config", 403, "this needs"),
+    ] {
+        let found = ask(tls, Method::GET, &format!("{url}{path}"), "").await?;
+        ensure!(found.0 == status && found.1.contains(text), "{path}: {found:?}");
+    }
+    Ok(())
 }

@@ -13,6 +13,11 @@ use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure};
 use crate::session::Session;
 
+/// Applies to every cluster, because nobody can tell from PD whether a proxy publishes it.
+pub const PAGE_NOTE: &str = "After a switch, a proxy that publishes /dashboard shows only a notice, because TiDB Dashboard and its\n\
+     login are gone. The web page of pd-rs opens directly at a member. To publish it, add a login to the\n\
+     proxy, and run `pd-ctl config set publish-web-page on`.";
+
 pub fn command() -> Command {
     Command::new(
         "adopt",
@@ -106,6 +111,7 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let members = old.members().iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     let warnings = tls.warnings();
     let mut text = text(old.cluster_id(), &members, obstacle.as_deref(), &warnings, &rows);
+    text += &format!("\n{PAGE_NOTE}\n");
     if allows && obstacle.is_none() {
         old.allow_replacement().await.map_err(failed)?;
         text += "\nThe switch is allowed. Replace the program of one member at a time; the first one takes the cluster over.\n";
@@ -121,6 +127,7 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         "cluster_id": old.cluster_id(),
         "obstacle": obstacle,
         "warnings": warnings,
+        "notes": [PAGE_NOTE.replace('\n', " ")],
         "goes_along": part(true),
         "stays_behind": part(false),
     });

@@ -3,6 +3,7 @@
 use api::{ForecastCause, ShadowReport};
 use input::number_text::count;
 
+use super::adopt::PAGE_NOTE;
 use super::plan;
 use crate::command::{Args, Command, Work};
 use crate::command_output::CommandOutput;
@@ -47,6 +48,7 @@ fn text(report: &ShadowReport) -> String {
         [] => "\nAll settings of the cluster would keep their effect.\n".to_owned(),
         settings => format!("\nThese settings would have no effect:\n{}", list(settings)),
     };
+    text += &format!("\n{PAGE_NOTE}\n");
     if report.without_quorum > 0 {
         let regions = count(report.without_quorum, "region");
         text += &format!("\nThe cluster has {regions} without a quorum, which a switch does not change.\n");

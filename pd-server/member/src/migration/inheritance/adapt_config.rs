@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use pd_kv::keys::Keys;
 use pd_records::config::schedulers::ScatterRange;
-use pd_records::config::{SchedulerEntry, default_schedulers, label, upgrade_schedule};
+use pd_records::config::{SchedulerEntry, default_schedulers, label, mark_as_inherited, upgrade_schedule};
 use scheduler::SchedulerName;
 use serde_json::{Map, Value};
 
@@ -29,6 +29,15 @@ pub(super) fn adapt(keys: &Keys, records: &mut Records) {
     }
     drop_invalid_labels(&mut config);
     records.insert(keys.config(), config.to_string().into());
+}
+
+/// Records that the cluster came from tikv/pd, even if that has not stored a configuration yet.
+pub(super) fn mark_origin(keys: &Keys, records: &mut Records) {
+    let record = records.entry(keys.config()).or_insert_with(|| "{}".into());
+    if let Ok(mut config) = serde_json::from_slice(record) {
+        mark_as_inherited(&mut config);
+        *record = Value::Object(config).to_string().into();
+    }
 }
 
 /// tikv/pd keeps an entry of the list as it was when the scheduler was added, and the present settings in a
@@ -113,6 +122,13 @@ mod tests {
             records.chain([(keys.config(), config)]).map(|(key, it)| (key, it.to_string().into())).collect();
         adapt(&keys, &mut records);
         serde_json::from_slice(&records[&keys.config()]).unwrap()
+    }
+
+    #[test]
+    fn a_cluster_without_a_configuration_is_marked_too() {
+        let (keys, mut records) = (Keys::new(7), Records::new());
+        mark_origin(&keys, &mut records);
+        assert_eq!(records[&keys.config()], r#"{"dashboard":{}}"#);
     }
 
     #[test]

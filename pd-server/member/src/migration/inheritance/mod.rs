@@ -94,6 +94,7 @@ impl Inheritance {
         records.retain(|_, record| Kind::of(cluster_id, record).left_out.is_none());
         let mut records = records.into_iter().map(|(key, record)| (key, record.value)).collect();
         adapt::adapt(&keys, &mut records);
+        adapt_config::mark_origin(&keys, &mut records);
         let bound_ns = bound_ns(&keys, &records).map_err(|error| error.to_string())?;
         Ok(Self { cluster_id, revision: Revision(revision), fenced, bound_ns, records, leased: Vec::new() })
     }

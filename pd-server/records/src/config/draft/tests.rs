@@ -305,6 +305,7 @@ fn exactly_the_settings_that_act_at_once_reach_the_planner() {
     let elsewhere = [
         "cluster-version",
         "reported-version",
+        "publish-web-page",
         "schedule.max-store-preparing-time",
         "schedule.hot-region-cache-hits-threshold",
         "schedule.hot-regions-write-interval",

@@ -157,7 +157,12 @@ impl ClusterFacts {
         let (keys, replicas) = (ClusterKeys::new(self.id), self.replicas());
         let max_peer_count = u32::try_from(replicas).unwrap_or(u32::MAX);
         let cluster = metapb::Cluster { id: self.id, max_peer_count };
-        let config = json!({ "cluster-version": VERSION_MIN, "replication": { "max-replicas": replicas } });
+        let config = json!({
+            "cluster-version": VERSION_MIN,
+            // The stores do not know whether the cluster came from tikv/pd.
+            "publish-web-page": "off",
+            "replication": { "max-replicas": replicas },
+        });
         let mut records = BTreeMap::from([
             (keys.cluster(), cluster.encode_to_vec()),
             (keys.config(), config.to_string().into_bytes()),
@@ -285,7 +290,8 @@ mod tests {
         let stored = "/pd/7/raft/s/00000000000000000001";
         assert_eq!(keys, ["/pd/7/alloc_id", "/pd/7/config", "/pd/7/raft", stored, "/pd/7/timestamp"]);
         assert_eq!(records["/pd/7/alloc_id"], 101_u64.to_be_bytes());
-        let config = r#"{"cluster-version":"5.0.0","replication":{"max-replicas":1}}"#;
+        let config =
+            r#"{"cluster-version":"5.0.0","publish-web-page":"off","replication":{"max-replicas":1}}"#;
         assert_eq!(records["/pd/7/config"], config.as_bytes());
         let store = metapb::Store::decode(records[stored].as_slice()).unwrap();
         assert_eq!((store.id, store.address.as_str()), (1, "store-1:20160"));

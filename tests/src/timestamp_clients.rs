@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 
 /// Timestamps or IDs per request of every second client. TiKV requests them in blocks, too.
 const BLOCK: u32 = 7;
+const PACE: Duration = Duration::from_millis(20);
 
 /// The running clients.
 pub struct TimestampClients {
@@ -87,6 +88,13 @@ impl TimestampClients {
     /// Makes each client pause after each response, which leaves the machine to other programs.
     pub fn slow_down(&self, pause: Duration) {
         self.shared.pause_ms.store(pause.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// Limits each client to 50 requests per second. That is enough for it to meet every pause of the group,
+    /// whereas clients without a limit use a whole core.
+    pub fn paced(self) -> Self {
+        self.slow_down(PACE);
+        self
     }
 
     /// The longest wait of a client since the last call.

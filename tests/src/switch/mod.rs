@@ -48,7 +48,7 @@ pub async fn there_and_back_in_place(program: Option<PathBuf>) -> Result<()> {
     sites.start_old(2)?;
 
     let (writers, mut numbers) =
-        (Writers::start(&urls, LOAD).await?, TimestampClients::start_for_tikv_pd(&urls).await?);
+        (Writers::start(&urls, LOAD).await?, TimestampClients::start_for_tikv_pd(&urls).await?.paced());
     writers.slow_down(Duration::from_millis(20));
     abort(&mut sites).await?;
     for round in 0..2 {

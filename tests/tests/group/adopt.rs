@@ -86,7 +86,7 @@ async fn a_cluster_under_load_moves_from_tikv_pd() -> Result<()> {
     })
     .await?;
     let writers = Writers::start(&endpoints, LOAD).await?;
-    let mut numbers = TimestampClients::start_at(&endpoints, CLIENTS).await?;
+    let mut numbers = TimestampClients::start_at(&endpoints, CLIENTS).await?.paced();
     numbers.further(100).await?;
     eventually("Regions split", TIMEOUT, async || {
         ensure!(old.regions() >= REGIONS, "{} Regions", old.regions());

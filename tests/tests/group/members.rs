@@ -44,7 +44,7 @@ async fn members_come_and_go_under_load() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(1, 0))?;
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
-    let mut clients = TimestampClients::start(&cluster, CLIENTS).await?;
+    let mut clients = TimestampClients::start(&cluster, CLIENTS).await?.paced();
     clients.further(RESPONSES_A_STEP).await?;
     for _ in 0..2 {
         is_refused(&cluster, "pd-1", &["pd-1 is the only voting member", "pd-server --join"]).await?;

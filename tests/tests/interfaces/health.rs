@@ -15,6 +15,8 @@ use tests::writes::{WritePlan, Writers};
 
 const PLAN: WritePlan = WritePlan { writers: 4, keys_each: 200, value_size: 1 << 10 };
 const WRITES: u64 = 1_000;
+/// Once the Regions exist, a light load is enough.
+const WRITE_PAUSE: Duration = Duration::from_millis(40);
 /// Enough for Regions to move and members to elect a leader on a busy machine.
 const SETTLED: Duration = TIMEOUT.saturating_mul(2);
 
@@ -23,6 +25,7 @@ async fn the_health_status_follows_what_happens() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(3, 4)).await?;
     let writers = Writers::start(&cluster.endpoints(), PLAN).await?;
     writers.go_on(WRITES).await?;
+    writers.slow_down(WRITE_PAUSE);
     let urls: Vec<String> = cluster.members().iter().map(testkit::cluster::Member::client_url).collect();
     for url in &urls {
         eventually("every member says ok, in the leader's words", SETTLED, async || {

@@ -78,7 +78,7 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
     // The first read brings the server to its normal memory use.
     read_all(meta.clone()).await?;
 
-    let mut clients = TimestampClients::start(&cluster, 2).await?;
+    let mut clients = TimestampClients::start(&cluster, 2).await?.paced();
     clients.further(50).await?;
     let before = process.reset_peak_memory()?;
     let mut unread = Vec::new();
@@ -142,7 +142,7 @@ async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<
         written??;
     }
 
-    let mut clients = TimestampClients::start(&cluster, 2).await?;
+    let mut clients = TimestampClients::start(&cluster, 2).await?.paced();
     clients.further(50).await?;
     let before = process.reset_peak_memory()?;
     let (start, end) = (Bytes::from("/global/config/"), Bytes::from("/global/config0"));

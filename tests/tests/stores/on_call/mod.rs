@@ -15,6 +15,8 @@ use tokio::process::Command;
 
 /// Stores need 20 s to count as disconnected, and the load is recorded once a minute.
 const LONG: Duration = TIMEOUT.saturating_mul(3);
+/// Each attempt starts a process, so waiting without a pause would cost a third of a core.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 struct Scene {
     cluster: Cluster,
@@ -55,7 +57,14 @@ impl Scene {
     }
 
     async fn until(&self, line: &str, code: i32, text: &str) -> Result<String> {
-        eventually(text, LONG, async || self.expect(line, code, text).await).await
+        eventually(text, LONG, async || {
+            let found = self.expect(line, code, text).await;
+            if found.is_err() {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            found
+        })
+        .await
     }
 
     async fn json(&self, line: &str) -> Result<Value> {

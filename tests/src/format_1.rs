@@ -1,6 +1,7 @@
 //! Data directories of format 1. `tests/data/format-1.tar.gz` holds the directories of a member and its
 //! store. The programs of version 0.1 wrote them and were stopped with SIGTERM.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
@@ -41,10 +42,12 @@ pub async fn check(endpoints: &[String]) -> Result<()> {
 /// Checks that the stores have the keys and values that were written into the old directories.
 pub async fn check_values(endpoints: &[String]) -> Result<()> {
     let client = stock_raw_client(endpoints).await?;
+    // Together, the values have about 1 MiB, so they fit into one response.
+    let found = again(|| client.batch_get(values().map(|(key, _)| key))).await?;
+    let found: BTreeMap<Vec<u8>, Vec<u8>> = found.into_iter().map(|pair| (pair.0.into(), pair.1)).collect();
     for (key, expected) in values() {
-        let found = again(|| client.get(key.clone())).await?;
-        let found = found.with_context(|| format!("{key} is gone"))?;
-        ensure!(found == expected, "{key} has {} bytes", found.len());
+        let found = found.get(key.as_bytes()).with_context(|| format!("{key} is gone"))?;
+        ensure!(*found == expected, "{key} has {} bytes", found.len());
     }
     Ok(())
 }

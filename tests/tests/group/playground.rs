@@ -61,7 +61,8 @@ fn chaos_breaks_no_guarantee() -> Result<()> {
 
 #[test]
 fn a_lost_write_is_found_out() -> Result<()> {
-    let output = play(&["--seconds", &SABOTAGE_SECONDS.to_string(), "--sabotage", "drop-one"])?;
+    let seconds = SABOTAGE_SECONDS.to_string();
+    let output = play(&["--seconds", &seconds, "--sabotage", "drop-one", "--members", "1", "--stores", "3"])?;
     let said = said(&output);
     ensure!(output.status.code() == Some(1), "ended with {}:\n{said}", output.status);
     ensure!(

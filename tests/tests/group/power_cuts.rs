@@ -37,7 +37,11 @@ fn a_power_cut_loses_nothing_unless_a_sync_is_missing() -> Result<()> {
     if !external::has(&["strace", "--version"], "strace")? {
         return Ok(());
     }
-    let reports = cut_power(CutOperation::value_variants(), |operation, _| {
+    // The last operations start first. Those with proofs take longest, because a store that has lost its
+    // Regions is only found out by a timeout.
+    let mut operations = CutOperation::value_variants().to_vec();
+    operations.sort_by_key(|operation| needed(*operation).len());
+    let reports = cut_power(&operations, |operation, _| {
         let cuts = if needed(operation).is_empty() { CUTS } else { CUTS_WITH_PROOF };
         let plan = CutPlan { seed: SEED, cuts, names: NameSyncs::Strict, ignored: None, failures_max: 3 };
         let without =

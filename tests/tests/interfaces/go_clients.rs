@@ -28,7 +28,6 @@ struct Clients {
     commands: ChildStdin,
     outcomes: Lines<BufReader<ChildStdout>>,
     _program: Child,
-    _directory: tempfile::TempDir,
 }
 
 impl Clients {
@@ -37,8 +36,8 @@ impl Clients {
         if !external::has(&["go", "version"], "golang-go")? {
             return Ok(None);
         }
-        let directory = tempfile::tempdir()?;
-        let program = directory.path().join("clients");
+        // All tests share the file, because Go does not link a program again that is up to date.
+        let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go-clients");
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
         // Tests build one after the other, because concurrent builds would each compile all packages for an
         // empty cache.
@@ -66,7 +65,7 @@ impl Clients {
             .spawn()?;
         let commands = program.stdin.take().context("its input")?;
         let outcomes = BufReader::new(program.stdout.take().context("its output")?).lines();
-        let mut clients = Self { commands, outcomes, _program: program, _directory: directory };
+        let mut clients = Self { commands, outcomes, _program: program };
         clients.outcome("connecting").await?;
         Ok(Some(clients))
     }

@@ -1,5 +1,6 @@
-//! Thousands of random operations of etcd's API go to a real etcd and to PD. All responses and events must be
-//! the same, except for the differences in [`DIFFERENCES`]. `SEED=8` tries others.
+//! Random operations of etcd's API go to a real etcd and to PD. All responses and events must be the same,
+//! except for the differences in [`DIFFERENCES`]. `SEED=8` tries others, and
+//! `make one T=thousands_of_operations ARGS=--ignored` tries more.
 //!
 //! etcd's program comes from the Debian package etcd-server. Without it, the test is skipped with a message.
 //! With `CI=true`, it fails instead.
@@ -19,11 +20,11 @@ use tonic::Code;
 
 /// The same operations in each run.
 const SEED: u64 = 1;
-/// Number of operations. Two cores need about a minute for them. A slow machine ends after [`TIME`], but not
-/// before [`OPERATIONS_MIN`].
+/// Number of operations. Two cores need about a minute for them. The regular test ends after [`TIME`], but
+/// not before [`OPERATIONS_MIN`].
 const OPERATIONS: usize = 4_400;
 const OPERATIONS_MIN: usize = 1_000;
-const TIME: Duration = Duration::from_secs(60);
+const TIME: Duration = Duration::from_secs(20);
 /// How often the comparison starts again because PD was without a leader for a moment.
 const RESTARTS_MAX: usize = 3;
 /// Three times the interval at which etcd's watches read old revisions.
@@ -83,6 +84,16 @@ struct Pair {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_operations_are_served_as_by_a_real_etcd() -> Result<()> {
+    compare_for(TIME).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes a minute or more"]
+async fn thousands_of_operations_are_served_as_by_a_real_etcd() -> Result<()> {
+    compare_for(Duration::MAX).await
+}
+
+async fn compare_for(time: Duration) -> Result<()> {
     if !external::has(&["etcd", "--version"], "etcd-server")? {
         return Ok(());
     }
@@ -90,16 +101,16 @@ async fn random_operations_are_served_as_by_a_real_etcd() -> Result<()> {
     // A member that stalls on a busy machine costs the leader its majority. Nobody knows the outcome of the
     // operation then.
     for _ in 0..RESTARTS_MAX {
-        match compare(seed).await {
+        match compare(seed, time).await {
             Err(error) if format!("{error:#}").contains("PD: Refused(Unavailable") => println!("{error:#}"),
             compared => return compared,
         }
     }
-    compare(seed).await
+    compare(seed, time).await
 }
 
 /// Starts both servers, and sends them the operations of a seed.
-async fn compare(seed: u64) -> Result<()> {
+async fn compare(seed: u64, time: Duration) -> Result<()> {
     // In memory, both servers respond several times as fast.
     let memory = Path::new("/dev/shm");
     let directory = tempfile::Builder::new().prefix("cluster-").tempdir_in(if memory.is_dir() {
@@ -116,7 +127,7 @@ async fn compare(seed: u64) -> Result<()> {
     let mut pair = Pair::connect(&real.url, &cluster.endpoints()[follower], seed).await?;
     let begun = Instant::now();
     let mut done = 0;
-    while done < OPERATIONS && (begun.elapsed() < TIME || done < OPERATIONS_MIN) {
+    while done < OPERATIONS && (begun.elapsed() < time || done < OPERATIONS_MIN) {
         let step = pair.step().await;
         step.with_context(|| format!("SEED={seed}, operation {done}; etcd: {}", real.log_tail()))?;
         done += 1;

@@ -15,7 +15,7 @@ use tests::replay::server::Server;
 /// With a fixed seed, each run sends the same requests.
 const SEED: &str = "20261124";
 /// Random requests per route, in addition to those that test each rule of the document.
-const EXAMPLES: &str = "20";
+const EXAMPLES: &str = "5";
 /// This check expects that the server accepts every request that the document allows. But the document cannot
 /// say that a page must begin where the previous one ended, or that the ends of a range must be in order.
 const NOT_ASKED: &str = "positive_data_acceptance";

@@ -10,7 +10,8 @@ REAL ?=
 PD ?=
 # The last release.
 BASE ?= 496749bd
-JOBS ?= $(shell echo $$((2 * $$(nproc))))
+# One test per core for each group in .config/nextest.toml.
+JOBS ?= $(shell echo $$((3 * $$(nproc))))
 
 # The checks of the whole workspace share one build, so switching between them compiles nothing again. Clippy is its
 # compiler for the crates of this repository, because `cargo clippy` would process them and all dependencies a second

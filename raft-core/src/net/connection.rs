@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use proto::raftcore::Envelope;
 use tokio::sync::Notify;
@@ -54,11 +54,22 @@ impl PeerConnection {
     }
 
     /// Sends the messages of the queue until none has come for [`IDLE`]. `reports` returns the handle that
-    /// gets failure reports, once it is known.
+    /// gets failure reports, once it is known. A broken connection is retried without messages too, because
+    /// it would otherwise count as broken long after the outage.
     pub async fn serve(self: &Arc<Self>, handshake: &dyn Handshake, reports: impl Fn() -> Option<Handle>) {
         let mut pause = self.shortest_pause;
         let mut logged_error = None;
-        while self.queue.filled(IDLE).await {
+        let mut needed_at = Instant::now();
+        loop {
+            let is_needed = if self.is_broken.load(Ordering::Relaxed) {
+                !self.queue.is_empty() || needed_at.elapsed() < IDLE
+            } else {
+                self.queue.filled(IDLE).await
+            };
+            if !is_needed {
+                return;
+            }
+
             let ended = tokio::select! {
                 ended = self.stream(handshake, &mut logged_error) => ended,
                 () = self.renewed.notified() => Ok(()),
@@ -70,7 +81,9 @@ impl PeerConnection {
                         tracing::warn!(address = self.address, %error, "no connection to a Raft peer");
                         logged_error = Some(error);
                     }
-                    self.is_broken.store(true, Ordering::Relaxed);
+                    if !self.is_broken.swap(true, Ordering::Relaxed) || !self.queue.is_empty() {
+                        needed_at = Instant::now();
+                    }
                     self.give_up_waiting(reports().as_ref());
                     tokio::select! {
                         () = tokio::time::sleep(pause) => pause = (2 * pause).min(LONGEST_PAUSE),
@@ -161,13 +174,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_start_ends_the_pause() {
+    async fn a_start_ends_the_pause_even_without_a_message() {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let connection = connection(socket.local_addr().unwrap().to_string());
         eventually("it gave up what waited", || connection.queue.is_empty()).await;
         let listener = socket.listen(16).unwrap();
-        connection.queue.push(Envelope::default());
         connection.renew(7);
         tokio::time::timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
     }

@@ -248,7 +248,7 @@ codes! {
         "Start the store, or run `pd-ctl hold` again to extend the hold.";
     PeerDown, "PEER_DOWN", Degraded, "Region leaders cannot reach {}",
         "Region leaders cannot reach their peers on a store, although that store sends heartbeats.",
-        "When a Region leader reports it, or a store has reported a broken link for 10 s.",
+        "When a Region leader reports it, or a store has reported a broken link for 10 s. TiKV does that only if its probes take a second or more, so not if a firewall rejects them.",
         "Check the network between the stores, and that store's log.";
     PlannerStuck, "PLANNER_STUCK", Degraded, "PD's planner is stuck",
         "The leader's planner is not responding, so nothing is scheduled and the data about Regions and stores is stale.",

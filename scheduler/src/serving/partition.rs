@@ -27,9 +27,14 @@ pub struct Partition {
 }
 
 impl Serving {
+    /// A link counts only up to the last heartbeat of its target, which may have hung since.
     pub fn broken_links(&self) -> impl Iterator<Item = BrokenLink> + '_ {
-        let links = self.stores.iter().flat_map(|(&from, store)| {
-            store.broken_links.iter().map(move |(&to, &lasted_ms)| BrokenLink { from, to, lasted_ms })
+        let links = self.stores.iter().flat_map(move |(&from, store)| {
+            store.broken_links.iter().filter_map(move |(&to, reported_ms)| {
+                let unheard_ms =
+                    store.status.silent_since.ms_since(self.stores.get(&to)?.status.silent_since);
+                Some(BrokenLink { from, to, lasted_ms: reported_ms.saturating_sub(unheard_ms) })
+            })
         });
         links.filter(|link| link.lasted_ms >= BROKEN_MS_MIN)
     }
@@ -43,12 +48,13 @@ impl Serving {
         }
 
         let stores: BTreeSet<StoreId> = partition.links.iter().map(|link| link.from).collect();
+        let broken: BTreeSet<(StoreId, StoreId)> =
+            partition.links.iter().flat_map(|link| [(link.from, link.to), (link.to, link.from)]).collect();
         let runs = |replica: &Replica<'_>| replica.health().problem().is_none();
         self.visit(Some(&stores), |region| {
             let (needs, running) = (self.needs(&region), region.that(runs));
             let can_lead = |candidate: &Replica<'_>| {
-                let broken_ms = |it: &Replica<'_>| self.partitioned_ms(candidate.peer.store, it.peer.store);
-                let reached = region.that(|it| broken_ms(it).is_none_or(|ms| ms < BROKEN_MS_MIN));
+                let reached = region.that(|it| !broken.contains(&(candidate.peer.store, it.peer.store)));
                 runs(candidate)
                     && is_copy(candidate.peer)
                     && needs.are_met(Purpose::Quorum, running & reached)

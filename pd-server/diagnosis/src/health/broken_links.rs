@@ -8,8 +8,9 @@ use scheduler::{BrokenLink, Partition};
 
 use super::constructors::of_stores;
 
+/// TiKV reports a link only by the time that its probes take.
 pub fn describe(link: &BrokenLink) -> String {
-    format!("store {} cannot reach store {}", link.from, link.to)
+    format!("store {} gets no timely response from store {}", link.from, link.to)
 }
 
 pub fn checks(partition: &Partition, now_ms: u64) -> Vec<Check> {

@@ -167,7 +167,7 @@ async fn objection(
         ));
     }
     if let Some(url) = other_group::starting(&config.tls, &members).await {
-        return Some(format!("a new group is starting at {url}, and only one member may continue"));
+        return Some(format!("a new member is starting at {url}; stop it unless it is meant to continue"));
     }
     let others: Vec<Member> = members.into_iter().filter(|it| it.id != record.member_id).collect();
     let responses =

@@ -66,6 +66,15 @@ fn broken_links_cost_the_quorum_only_if_no_replica_reaches_a_majority() {
 }
 
 #[test]
+fn a_store_that_hangs_is_no_broken_link() {
+    let mut scene = Scene::new(3, 1);
+    scene.planner.handle_network_scores(scene.now, StoreId(1), &[(StoreId(3), 100)]).unwrap();
+    scene.stores = vec![1, 2];
+    scene.pass(10);
+    assert_eq!(scene.planner.serving(scene.now).partition().links, []);
+}
+
+#[test]
 fn one_of_several_learners_must_work() {
     let mut scene = Scene::new(3, 1);
     scene.reports[0] = report(1, "", "", (6, 6), &[1, 2, 3]);

@@ -164,19 +164,23 @@ impl Plan {
             value_bytes_max: 250 << rand::random_range(0..4),
         }
     }
-}
 
-/// Draws each threshold when it is first used. Most are close to the smallest value, and some keep the usual
-/// one.
-pub fn draw_thresholds(seed: u64) {
-    let drawn = Mutex::new(BTreeMap::new());
-    Threshold::choose_with(move |Threshold { name, usual, smallest }| {
-        *drawn.lock().entry(name).or_insert_with(|| {
-            let mut random = StdRng::seed_from_u64(seed ^ u64::from(crc32fast::hash(name.as_bytes())) << 32);
-            let lowered = scale(smallest as f64, usual as f64, random.random::<f64>().powi(4)) as u64;
-            let value = if random.random_ratio(1, 8) { usual } else { lowered };
-            report::note("PLAN", format_args!("{name}: {value}"));
-            value
-        })
-    });
+    /// Draws each threshold when it is first used. Most are close to the smallest value, and some keep the
+    /// usual one.
+    pub fn draw_thresholds(&self, seed: u64) {
+        // A new log file takes three more syncs. With tiny files, that would be most of what the drill measures.
+        let keeps_log_sizes = self.drills.contains(&Drill::SlowVoters);
+        let drawn = Mutex::new(BTreeMap::new());
+        Threshold::choose_with(move |Threshold { name, usual, smallest }| {
+            *drawn.lock().entry(name).or_insert_with(|| {
+                let mut random =
+                    StdRng::seed_from_u64(seed ^ u64::from(crc32fast::hash(name.as_bytes())) << 32);
+                let lowered = scale(smallest as f64, usual as f64, random.random::<f64>().powi(4)) as u64;
+                let is_usual = random.random_ratio(1, 8) || (keeps_log_sizes && name.starts_with("log "));
+                let value = if is_usual { usual } else { lowered };
+                report::note("PLAN", format_args!("{name}: {value}"));
+                value
+            })
+        });
+    }
 }

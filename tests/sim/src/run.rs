@@ -6,7 +6,7 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use crate::invariants::{self, no_crash, pauses, recovery, service};
-use crate::plan::{self, Plan};
+use crate::plan::Plan;
 use crate::report::{self, violation};
 use crate::world::{Phase, World};
 use crate::{Arguments, faults, operator};
@@ -20,7 +20,6 @@ pub fn play(seed: u64, arguments: &Arguments) -> ! {
     let log = tracing_subscriber::fmt().with_env_filter(&arguments.log).with_writer(|| report::Log);
     log.without_time().with_ansi(false).with_target(false).init();
     no_crash::watch_for_panics();
-    plan::draw_thresholds(seed);
     sim_os::run(seed, move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let plan = if has_holds {
@@ -32,6 +31,7 @@ pub fn play(seed: u64, arguments: &Arguments) -> ! {
         } else {
             Plan::draw(has_stores, drill)
         };
+        plan.draw_thresholds(seed);
         LocalSet::new().block_on(&runtime, run(plan));
         report::finish(None)
     })

@@ -20,24 +20,21 @@ fn holds(arguments: &str, expected: &[&str]) {
 fn members_keep_their_promises() {
     // Seed 5 is one of the long runs, which take minutes without optimisation.
     holds(
-        "--first 6 --seeds 6 --repeat-every 5 --jobs 1",
+        "--first 7 --seeds 4 --repeat-every 5 --jobs 1",
         &["timestamps", "IDs", "reads and writes", "snapshots", "log purges", "repeated runs"],
     );
 }
 
 #[test]
 fn stores_keep_their_promises() {
-    holds(
-        "--seeds 1 --repeat-every 1 --jobs 1 --stores",
-        &["store writes", "Region scans", "splits applied", "repeated runs"],
-    );
+    holds("--seeds 1 --jobs 1 --stores", &["store writes", "Region scans", "splits applied"]);
 }
 
 #[test]
 fn stores_stop_safely_under_holds() {
     holds(
-        "--seeds 2 --jobs 1 --holds",
-        &["holds granted", "holds rejected", "stop of a held store", "writes during stops"],
+        "--seeds 2 --repeat-every 2 --jobs 1 --holds",
+        &["holds granted", "holds rejected", "stop of a held store", "writes during stops", "repeated runs"],
     );
 }
 

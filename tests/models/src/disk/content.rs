@@ -69,7 +69,7 @@ impl FileContent {
     /// Returns the offset and bytes of each page that has not only zeros. No part goes beyond the end of the
     /// file.
     pub fn parts(&self) -> impl Iterator<Item = (u64, &[u8])> {
-        self.pages.iter().filter(|(_, page)| page.iter().any(|byte| *byte != 0)).map(|(number, page)| {
+        self.pages.iter().filter(|(_, page)| page[..] != [0; PAGE_LENGTH]).map(|(number, page)| {
             let offset = number * PAGE_BYTES;
             let count = usize::try_from(self.length - offset).unwrap_or(PAGE_LENGTH).min(PAGE_LENGTH);
             (offset, &page[..count])

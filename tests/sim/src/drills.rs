@@ -82,6 +82,11 @@ const FAILOVER_MS: u64 = 2_500;
 const ADAPTED_AFTER: Duration = Duration::from_secs(6);
 
 impl Drill {
+    /// Whether writes must wait for slow syncs, whichever member leads.
+    pub fn slows_a_majority(self) -> bool {
+        matches!(self, Self::SlowMembers | Self::SlowVoters | Self::SlowTransfer | Self::SlowAndStuck)
+    }
+
     /// Returns once the fault is over.
     pub async fn run(self, world: &'static World, leader: &'static Node, meter: &Meter) -> Bounds {
         let members: Vec<Host> = world.nodes(Kind::Member).iter().map(|node| node.host).collect();

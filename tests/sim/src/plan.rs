@@ -169,7 +169,7 @@ impl Plan {
     /// usual one.
     pub fn draw_thresholds(&self, seed: u64) {
         // A new log file takes three more syncs. With tiny files, that would be most of what the drill measures.
-        let keeps_log_sizes = self.drills.contains(&Drill::SlowVoters);
+        let keeps_log_sizes = self.drills.iter().any(|drill| drill.slows_a_majority());
         let drawn = Mutex::new(BTreeMap::new());
         Threshold::choose_with(move |Threshold { name, usual, smallest }| {
             *drawn.lock().entry(name).or_insert_with(|| {

@@ -172,7 +172,7 @@ codes! {
         "Stop all members of the group that is [not meant to serve](recovery.md#when-old-members-return), and restart the TiKV and TiDB servers that have used it.";
     RegionNoQuorum, "REGION_NO_QUORUM", AtRisk, "Regions have lost quorum",
         "At least half of a Region's voters are down or cannot reach the others, so it can serve neither reads nor writes.",
-        "Immediately.",
+        "Immediately if stores are down. For broken links, as with `PEER_DOWN`.",
         "If the stores named as the cause still run, repair their network to PD and to each other. Otherwise restart them, with their disks. Do not delete them, because each may hold the last good copy. If they are permanently lost, run `pd-ctl unsafe remove-failed-stores ID,ID`.";
     RegionLastReplica, "REGION_LAST_REPLICA", AtRisk, "Regions have only one healthy replica",
         "A Region has only one healthy replica left, so one more failure would lose data.",

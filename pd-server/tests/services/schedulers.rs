@@ -144,7 +144,13 @@ async fn stores_that_reach_pd_but_not_each_other_are_reported() {
     stores.stats[0].network_slow_scores = [(2, 100), (3, 100)].into();
     stores.stats[1].network_slow_scores = [(3, 100)].into();
     stores.report_until("v2/health", "in 12 regions, no replica can reach a majority", 1).await;
-    stores.report_until(&format!("v2/why/region/{FIRST_REGION}"), "response from store 3", 1).await;
+    stores
+        .report_until(
+            &format!("v2/why/region/{FIRST_REGION}"),
+            "store 2 gets no timely response from store 3",
+            1,
+        )
+        .await;
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ fn holds(arguments: &str, expected: &[&str]) {
 
 #[test]
 fn members_keep_their_promises() {
-    // Seed 5 is one of the long runs, which take minutes without optimisation.
+    // Seed 5 is one of the long runs, which take minutes without optimisation. Seed 10 is repeated.
     holds(
         "--first 7 --seeds 4 --repeat-every 5 --jobs 1",
         &["timestamps", "IDs", "reads and writes", "snapshots", "log purges", "repeated runs"],

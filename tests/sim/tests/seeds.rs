@@ -18,9 +18,9 @@ fn holds(arguments: &str, expected: &[&str]) {
 
 #[test]
 fn members_keep_their_promises() {
-    // Seed 5 is one of the long runs, which take minutes without optimisation. Seed 10 is repeated.
+    // These seeds draw random faults, because the drills have their own tests, and none of them is a long run.
     holds(
-        "--first 7 --seeds 4 --repeat-every 5 --jobs 1",
+        "--first 20 --seeds 5 --repeat-every 5 --jobs 1",
         &["timestamps", "IDs", "reads and writes", "snapshots", "log purges", "repeated runs"],
     );
 }

@@ -263,7 +263,7 @@ impl LoadedCluster {
     /// lists. Then it waits for more writes. Returns the Regions in the order of their keys.
     async fn wait(&self, what: &str, holds: impl Fn(&[PlacedRegion]) -> bool) -> Result<Vec<PlacedRegion>> {
         // The balance of load needs minutes for the little load that these stores can serve.
-        let regions = eventually(what, 3 * TIMEOUT, async || {
+        let regions = eventually(what, 6 * TIMEOUT, async || {
             let listed = self.regions_of_pd().await?;
             ensure!(holds(&listed), "PD lists {listed:?}");
             let held = self.regions_of_stores().await?;

@@ -17,10 +17,6 @@ use crate::response;
 
 /// Identifies a request in its response and, if it fails, in the log.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Timeout of a read, including its wait for a permit.
-const READ_MAX: Duration = Duration::from_secs(5);
-/// Timeout of a write. PD waits up to 30 s for the Regions of a new keyspace.
-const WRITE_MAX: Duration = Duration::from_secs(40);
 /// When a rejected client may retry, in milliseconds.
 const RETRY_MS: u64 = 1_000;
 
@@ -42,18 +38,18 @@ impl RequestQueue {
         Self { runtime, panics, shed, process_tag, requests, panic_word }
     }
 
-    /// Waits for `permit`, and holds it while `work` runs on the dashboard's thread. The server provides the
-    /// permit, because it knows the limits and the client's role. The log names the `route`, since the path
-    /// itself can contain a user's key.
+    /// Waits for `permit`, and holds it while `work` runs on the dashboard's thread, for at most `limit` in
+    /// total. The server provides both, because it knows the limits and the client's role. The log names the
+    /// `route`, since the path itself can contain a user's key.
     pub async fn run(
         &self,
         route: &str,
+        limit: Duration,
         request: Request<Body>,
         permit: impl Future<Output: Send + 'static>,
         work: impl FnOnce(Request<Body>) -> BoxFuture<'static, Response<Body>>,
     ) -> Response<Body> {
         let id = format!("{:x}-{:x}", self.process_tag, self.requests.fetch_add(1, Relaxed));
-        let limit = if request.method().is_safe() { READ_MAX } else { WRITE_MAX };
         let deadline = Instant::now() + limit;
         let mut response = match timeout_at(deadline, permit).await {
             Err(_) => self.busy("too many requests are waiting".to_owned()),

@@ -128,3 +128,11 @@ pub const BUCKETS_BYTES_MAX: usize = 256 << 20;
 pub const REGION_CHANGES_BYTES_MAX: usize = 256 << 20;
 /// Longest CPU profile. TiDB Dashboard offers up to 2 minutes.
 pub const PROFILE_MAX: Duration = Duration::from_secs(300);
+
+/// Timeout of a read under `/pd/api/v2` or the web page, including its wait for a permit.
+pub const QUICK_REQUEST_MAX: Duration = Duration::from_secs(5);
+/// The same for a write, and for a read that goes through all Regions. PD waits up to 30 s for the Regions of
+/// a new keyspace.
+pub const SLOW_REQUEST_MAX: Duration = Duration::from_secs(40);
+/// Longest time for the planning of a forecast, without the copy of the Regions.
+pub const FORECAST_PLANNING_MAX: Duration = Duration::from_secs(10);

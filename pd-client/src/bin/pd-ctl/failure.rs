@@ -3,6 +3,7 @@
 use http::StatusCode;
 
 pub const FAILED: u8 = 1;
+pub const TRY_AGAIN: &str = "try again in a few seconds";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
@@ -105,8 +106,8 @@ impl Failure {
             {
                 "this member requires TLS: pass --cacert, --cert and --key".to_owned()
             }
-            FailureKind::Refused(_) if self.says(&["preparing to continue alone"]) => {
-                "try again in a few seconds".to_owned()
+            FailureKind::Refused(_) if self.says(&["preparing to continue alone", "another forecast"]) => {
+                TRY_AGAIN.to_owned()
             }
             FailureKind::Refused(_) if self.says(&["server not started"]) => {
                 "start the members that it is waiting for, or check that their URLs are correct".to_owned()

@@ -135,11 +135,14 @@ impl ApiRequest {
             None => format!("[{}] {}", reply.status.as_u16(), reply.body),
         };
         let failure = Failure::refused(reply.status, format!("{}{words}\n", self.failed));
-        let failure = Failure { on_stderr: self.on_stderr, is_read: self.method == Method::GET, ..failure };
-        match error.and_then(|error| error.next) {
-            _ if reply.may_be_done(&self.method) => failure.advise(LOOK_FIRST),
-            Some(next) => failure.advise(failure::next(&units::plain(&next))),
-            None => failure,
+        let is_read = self.method == Method::GET || self.path.ends_with("?dry-run=1");
+        let failure = Failure { on_stderr: self.on_stderr, is_read, ..failure };
+        match error {
+            _ if !is_read && reply.may_be_done(&self.method) => failure.advise(LOOK_FIRST),
+            Some(ApiError { next: Some(next), .. }) => failure.advise(failure::next(&units::plain(&next))),
+            // The usual advice after status 503 is about a missing leader.
+            Some(ApiError { code: Some(code), .. }) if code == "BUSY" => failure.advise(failure::TRY_AGAIN),
+            Some(_) | None => failure,
         }
     }
 
@@ -162,6 +165,7 @@ impl ApiRequest {
 /// An error of the API v2: a sentence, and often the next command to run.
 #[derive(Deserialize)]
 struct ApiError {
+    code: Option<String>,
     message: String,
     next: Option<String>,
 }

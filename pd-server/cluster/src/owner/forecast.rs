@@ -1,17 +1,14 @@
 //! Runs forecasts, one at a time. A forecast, which `scheduler` computes, shows the moves that a change would
 //! cause.
 
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Instant;
 
-use pd_limits::Budget;
+use pd_limits::{Budget, FORECAST_PLANNING_MAX};
 use scheduler::{ClusterChange, Forecast, Refusal};
 
 use crate::Cluster;
 use crate::owner::requests::CallError;
-
-/// Longest time for the planning, without the copy of the Regions. A forecast that takes longer shows the
-/// first moves.
-const PLANNING_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ForecastError {
@@ -36,12 +33,16 @@ impl Cluster {
     ) -> Result<Forecast, ForecastError> {
         let permit = forecasts.try_take(1).map_err(|_| ForecastError::Busy)?;
         let input = self.plan(|planner, now| planner.forecast_input(now)).await?;
+        // The planning ends when this future is dropped, so that an interrupted forecast does not block the
+        // next one.
+        let waiting = Arc::new(());
+        let caller = Arc::downgrade(&waiting);
         let plan = move || {
-            // Held until the planning ends, even if the caller no longer waits.
             let _permit = permit;
             let mut deadline = None;
             input.forecast(&change, || {
-                Instant::now() < *deadline.get_or_insert_with(|| Instant::now() + PLANNING_MAX)
+                let now = Instant::now();
+                caller.strong_count() > 0 && now < *deadline.get_or_insert(now + FORECAST_PLANNING_MAX)
             })
         };
         Ok(tokio::task::spawn_blocking(plan).await??)

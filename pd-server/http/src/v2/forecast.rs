@@ -22,6 +22,7 @@ use super::parameters::Parameters;
 use crate::routing::{Route, Session};
 
 /// The longest time for a response. The planning ends earlier, but the copy of many Regions takes time, too.
+/// A route that waits this long must be marked as slow.
 pub(super) const FORECAST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Most stores that can join.
 const JOINED_MAX: usize = 1_000;
@@ -29,7 +30,7 @@ const JOINED_MAX: usize = 1_000;
 const LIMIT_MAX: usize = 1_000_000;
 
 pub fn routes() -> Vec<Route> {
-    vec![Route::get("/pd/api/v2/forecast", Read, Leader, forecast).documented(annotation!(forecast))]
+    vec![Route::get("/pd/api/v2/forecast", Read, Leader, forecast).slow().documented(annotation!(forecast))]
 }
 
 /// Forecasts the moves that a change would cause, their duration, and the replicas that no store could
@@ -131,5 +132,18 @@ fn joined(parameters: &Parameters) -> Result<Vec<Vec<StoreLabel>>, ErrorResponse
         Some(count) => Ok(vec![labels; count]),
         None if labels.is_empty() => Ok(Vec::new()),
         None => Err(wrong("labels are those of stores that join: join is missing".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{shadow, stops};
+    use super::*;
+
+    #[test]
+    fn the_request_of_a_forecast_does_not_time_out_before_its_planning_ends() {
+        for routes in [routes(), shadow::routes(), stops::routes()] {
+            assert!(routes[0].timeout > FORECAST_TIMEOUT.max(pd_limits::FORECAST_PLANNING_MAX));
+        }
     }
 }

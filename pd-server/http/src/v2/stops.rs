@@ -25,7 +25,9 @@ const BATCH_MAX: usize = 65_535;
 
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::get("/pd/api/v2/ok-to-stop", Read, Leader, ok_to_stop).documented(annotation!(ok_to_stop)),
+        Route::get("/pd/api/v2/ok-to-stop", Read, Leader, ok_to_stop)
+            .slow()
+            .documented(annotation!(ok_to_stop)),
         Route::get("/pd/api/v2/holds", Read, Leader, holds).documented(annotation!(holds)),
         Route::post("/pd/api/v2/holds", Operate, Leader, hold).documented(annotation!(hold)),
         Route::delete("/pd/api/v2/holds", Operate, Leader, unhold).documented(annotation!(unhold)),

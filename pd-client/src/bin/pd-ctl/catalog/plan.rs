@@ -79,6 +79,7 @@ async fn join(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let (json, forecast) =
         read(&session, request(&args, &format!("join={count}{}", labels.unwrap_or_default()))).await?;
     let why = match (forecast.moves, args.is_set("labels")) {
+        _ if !forecast.complete => "",
         (0, false) => {
             "a store without labels may get no replicas, or the stores hold too little data to balance\n\
                        next: repeat this with the labels of the new store, such as --labels zone=z1\n"

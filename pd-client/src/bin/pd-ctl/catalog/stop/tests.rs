@@ -158,3 +158,10 @@ async fn a_leader_of_the_last_release_ends_a_hold_unless_it_would_end_another_to
         assert!(code == FAILED && text.contains(&format!("{other}'s hold of 1,4")), "{text}");
     }
 }
+
+#[tokio::test]
+async fn a_busy_leader_is_not_blamed_on_the_quorum() {
+    let busy = json!({"code": "BUSY", "message": "the planner did not respond within 30 s"});
+    let (code, text) = run(check, "1", ("by", "bob"), vec![("GET ok-to-stop?stores=1 ", 503, busy)]).await;
+    assert!(code == FAILED && text.ends_with("try again in a few seconds"), "{text}");
+}

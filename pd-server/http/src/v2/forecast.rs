@@ -1,5 +1,6 @@
 //! `GET /pd/api/v2/forecast`: what the planner would do after a change, such as the removal of a store.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ pub fn routes() -> Vec<Route> {
         ("drain" = Option<String>, Query, description = "Stores that are removed: `4,7` or `zone=z1`"),
         ("lose" = Option<String>, Query, description = "Stores that are lost for good"),
         ("join" = Option<u64>, Query, minimum = 1, maximum = 1000, description = "Number of empty stores that join"),
-        ("labels" = Option<String>, Query, description = "Labels of these stores: `zone=z1,host=h1`"),
+        ("labels" = Option<String>, Query, description = "Labels of these stores, which take turns at the values of a repeated key: `zone=z1,zone=z2`"),
         ("limit" = Option<u64>, Query, minimum = 1, maximum = 1000000, description = "Store limit, replicas per minute"),
         ("set" = Option<String>, Query, description = "A setting to change: `max-replicas=5`"),
     ),
@@ -117,22 +118,32 @@ fn stores(parameters: &Parameters, name: &str, cluster: &Cluster) -> Result<Vec<
     Ok(super::parameters::stores(name, selector, cluster)?.into_iter().map(StoreId).collect())
 }
 
-/// The labels of each store that joins.
+/// The labels of each store that joins. The stores take turns at the values of a repeated key.
 fn joined(parameters: &Parameters) -> Result<Vec<Vec<StoreLabel>>, ErrorResponse> {
     let wrong = |text: String| ErrorResponse::parameter("labels", text);
-    let given = parameters.get("labels").into_iter().flat_map(|labels| labels.split(','));
-    let labels = given.map(|label| match label.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => {
-            Ok(StoreLabel { key: key.trim().to_owned(), value: value.trim().to_owned() })
-        }
-        Some(_) | None => Err(wrong(format!("labels: {label:?} is not a label, such as zone=z1"))),
-    });
-    let labels: Vec<StoreLabel> = labels.collect::<Result<_, _>>()?;
-    match parameters.integer("join", 1, JOINED_MAX)? {
-        Some(count) => Ok(vec![labels; count]),
-        None if labels.is_empty() => Ok(Vec::new()),
-        None => Err(wrong("labels are those of stores that join: join is missing".to_owned())),
+    let mut by_key = BTreeMap::<String, Vec<StoreLabel>>::new();
+    for label in parameters.get("labels").into_iter().flat_map(|labels| labels.split(',')) {
+        let Some((key, value)) = label.split_once('=').filter(|(key, _)| !key.trim().is_empty()) else {
+            return Err(wrong(format!("labels: {label:?} is not a label, such as zone=z1")));
+        };
+        let label = StoreLabel { key: key.trim().to_owned(), value: value.trim().to_owned() };
+        by_key.entry(label.key.to_ascii_lowercase()).or_default().push(label);
     }
+
+    let count = parameters.integer("join", 1, JOINED_MAX)?.unwrap_or(0);
+    if count == 0 && !by_key.is_empty() {
+        return Err(wrong("labels are those of stores that join: join is missing".to_owned()));
+    }
+    if let Some((key, labels)) = by_key.iter().find(|(_, labels)| labels.len() > count) {
+        let values = labels.len();
+        return Err(wrong(format!(
+            "labels: {key:?} has {values} values, so at least {values} stores must join"
+        )));
+    }
+    let of_store = |nth: usize| -> Vec<StoreLabel> {
+        by_key.values().map(|labels| labels[nth % labels.len()].clone()).collect()
+    };
+    Ok((0..count).map(of_store).collect())
 }
 
 #[cfg(test)]
@@ -144,6 +155,19 @@ mod tests {
     fn the_request_of_a_forecast_does_not_time_out_before_its_planning_ends() {
         for routes in [routes(), shadow::routes(), stops::routes()] {
             assert!(routes[0].timeout > FORECAST_TIMEOUT.max(pd_limits::FORECAST_PLANNING_MAX));
+        }
+    }
+
+    #[test]
+    fn joining_stores_are_spread_over_the_values_of_a_label() {
+        let values = |query: &str| -> Option<Vec<String>> {
+            let stores = joined(&Parameters::parse(Some(query), &["join", "labels"]).ok()?).ok()?;
+            Some(stores.iter().map(|labels| labels.iter().map(|it| it.value.as_str()).collect()).collect())
+        };
+        assert_eq!(values("join=4&labels=zone=1,Zone=2,disk=a,zone=3").unwrap(), ["a1", "a2", "a3", "a1"]);
+        assert_eq!(values("join=2").unwrap(), ["", ""]);
+        for wrong in ["join=2&labels=zone=1,zone=2,zone=3", "labels=zone=1", "join=1&labels=zone"] {
+            assert_eq!(values(wrong), None, "{wrong}");
         }
     }
 }

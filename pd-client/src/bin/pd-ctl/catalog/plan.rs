@@ -34,7 +34,10 @@ pub fn command() -> Command {
                 "predict what would move to new stores",
                 Work::Flow(|session, args| Box::pin(join(session, args))),
             )
-            .flag(Flag::text("labels", None, "the labels of the new stores, such as zone=z1,host=h1"))
+            .flag(Flag::list(
+                "labels",
+                "the labels of the new stores; repeat a key to spread them, such as zone=z1,zone=z2",
+            ))
             .flag(LIMIT),
             Command::new(
                 "limit",

@@ -71,6 +71,12 @@ async fn status_ends_with_0_1_2_and_3() -> Result<()> {
     let (region, store) = (text(&ids.stdout), text(&store.stdout));
     let not = run_pd_ctl(&["-u", &all, "why", "region", region.trim(), "--store", store.trim()])?;
     ensure!(not.status.success() && text(&not.stdout).contains("holds a replica"), "{not:?}");
+    let address = run_pd_ctl(&["-u", &all, "store", store.trim(), "--jq=.store.address"])?;
+    let address = text(&address.stdout).trim().replace('"', "");
+    let why = run_pd_ctl(&["-u", &all, "why", "store", &address])?;
+    ensure!(why.status.success() && text(&why.stdout).contains("add-peer: "), "{why:?}");
+    let not = run_pd_ctl(&["-u", &all, "why", "region", region.trim(), "--store", &address])?;
+    ensure!(not.status.success() && text(&not.stdout).contains("holds a replica"), "{not:?}");
     let why = run_pd_ctl(&["-u", &all, "why", "store", "999"])?;
     ensure!(why.status.code() == Some(1) && text(&why.stdout).contains("999"), "{why:?}");
 
@@ -213,7 +219,7 @@ fn wrong_commands_end_with_an_error_status() -> Result<()> {
         (&["stor"][..], "did you mean `pd-ctl store`?"),
         (&["placement-rules"], "did you mean `pd-ctl config placement-rules`?"),
         (&["store", "delet", "1"], "did you mean `pd-ctl store delete`?"),
-        (&["plan", "drain"], "name stores by ID or label"),
+        (&["plan", "drain"], "name stores by ID, address"),
         (&["hot", "history"], "Usage:"),
         (&["region", "check"], "Usage:"),
         (&["store", "--no-such-flag"], "unknown flag: --no-such-flag"),

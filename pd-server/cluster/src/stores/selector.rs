@@ -1,8 +1,10 @@
-//! Selectors name stores by ID or by label, such as `4,7` or `zone=z1`.
+//! Selectors name stores by ID, address, host or label, such as `4,7`, `10.0.0.1:20160` or `zone=z1`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv6Addr;
 
 use input::number_text::count;
+use pd_records::address;
 use proto::metapb::Store;
 
 use crate::Stores;
@@ -11,8 +13,8 @@ use crate::Stores;
 const NAMED_MAX: usize = 4;
 
 impl Stores {
-    /// The stores that are named by ID, and those that have one of the given values for each given label, in
-    /// the order of their IDs. The error is a sentence for people.
+    /// The stores that are named by ID, address or host, and those that have one of the given values for each
+    /// given label, in the order of their IDs. The error is a sentence for people.
     pub fn select(&self, selector: &str) -> Result<Vec<u64>, String> {
         select(selector, self.table.values().map(|record| &record.meta).filter(|meta| self.has(meta.id)))
     }
@@ -32,9 +34,7 @@ fn select<'a>(selector: &str, stores: impl Iterator<Item = &'a Store> + Clone) -
                 labels.entry(key.to_ascii_lowercase()).or_default().push(value);
             }
             (_, Some(_)) => return Err(format!("no store has the label {term:?}")),
-            (_, None) => {
-                return Err(format!("{term:?} is neither a store ID nor a label, such as 4,5 or zone=z1"));
-            }
+            (_, None) => ids.extend(located_at(term, stores.clone())?),
         }
     }
     if !labels.is_empty() {
@@ -50,6 +50,44 @@ fn select<'a>(selector: &str, stores: impl Iterator<Item = &'a Store> + Clone) -
     } else {
         Ok(ids.into_iter().collect())
     }
+}
+
+/// The store with this address, or all stores on this host.
+fn located_at<'a>(term: &str, stores: impl Iterator<Item = &'a Store> + Clone) -> Result<Vec<u64>, String> {
+    // A store that was deleted as lost has left its address to its replacement.
+    let stores = stores.filter(|store| !store.physically_destroyed);
+    let is_on =
+        |store: &Store, host: &Option<String>| host.is_some() && address::host(&store.address) == *host;
+    let host = bare_host(term);
+    let found = stores.clone().filter(|store| is_on(store, &host) || address::is_same(term, &store.address));
+    let found: Vec<u64> = found.map(|store| store.id).collect();
+    if !found.is_empty() {
+        return Ok(found);
+    }
+
+    // tiup names a TiFlash by its `tcp_port`, which is not the port of its store.
+    let host = address::host(term);
+    let nearby: Vec<&str> =
+        stores.filter(|store| is_on(store, &host)).map(|store| store.address.as_str()).collect();
+    Err(if nearby.is_empty() {
+        format!(
+            "{term:?} is not the ID, address, host or label of a store, such as 4, 10.0.0.1:20160 or zone=z1"
+        )
+    } else {
+        format!("no store has the address {term:?}; those on its host have {}", nearby.join(", "))
+    })
+}
+
+/// The host that a term without a port names.
+fn bare_host(term: &str) -> Option<String> {
+    let is_ipv6 = term.parse::<Ipv6Addr>().is_ok();
+    address::host(&if is_ipv6 { format!("[{term}]:0") } else { format!("{term}:0") })
+}
+
+/// Whether a selector has a label or a host, and not only single stores.
+pub(super) fn names_place(selector: &str) -> bool {
+    let is_host = |term: &str| term.parse::<u64>().is_err() && bare_host(term).is_some();
+    selector.contains('=') || selector.split(',').map(str::trim).any(is_host)
 }
 
 /// The stores for a sentence: by ID if there are few, otherwise as a number.
@@ -89,5 +127,30 @@ mod tests {
         for wrong in ["", "9", "z1", "zone=z1,zone=z9", "zone=z3,rack=r2", "=", "-1"] {
             assert!(selected(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn an_address_names_one_store_and_a_host_all_of_its_stores() {
+        let store = |id, address: &str| Store { id, address: address.into(), ..Store::default() };
+        let stores = [
+            Store { physically_destroyed: true, ..store(1, "10.0.0.1:20160") },
+            store(2, "10.0.0.1:20160"),
+            store(3, "10.0.0.1:3930"),
+            store(4, "10.0.0.11:20160"),
+            store(5, "kv-0.example:20160"),
+            store(6, "[2001:db8::1]:20160"),
+        ];
+        let selected = |selector| select(selector, stores.iter());
+        for (selector, ids, is_place) in [
+            ("10.0.0.1:20160", vec![2], false),
+            ("[2001:db8::1]:20160, 4,", vec![4, 6], false),
+            ("10.0.0.1", vec![2, 3], true),
+            ("KV-0.example,4", vec![4, 5], true),
+            ("2001:db8::1", vec![6], true),
+        ] {
+            assert_eq!((selected(selector), names_place(selector)), (Ok(ids), is_place), "{selector}");
+        }
+        assert!(selected("10.0.0.1:9000").unwrap_err().ends_with("10.0.0.1:20160, 10.0.0.1:3930"));
+        assert!(selected("10.0.0.2").is_err() && selected("kv-0").is_err());
     }
 }

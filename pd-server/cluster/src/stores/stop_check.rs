@@ -4,7 +4,7 @@ use api::StopCheck;
 use input::number_text::count;
 use scheduler::{Absence, EndangeredRegion, Purpose, Serving, StopVerdict, StoreId};
 
-use super::selector::{of_ids, store_names};
+use super::selector::{names_place, of_ids, store_names};
 use super::stop_members::{Hosts, LostQuorum};
 use crate::{CallError, Cluster};
 
@@ -63,7 +63,7 @@ impl Cluster {
             );
         }
         Ok(match hosts.check(stores, &held).filter(|_| verdict.may_hold()) {
-            Some(lost) => without_pd_quorum(check, &lost, selector.contains('=')),
+            Some(lost) => without_pd_quorum(check, &lost, names_place(selector)),
             None => check,
         })
     }
@@ -75,8 +75,8 @@ impl Cluster {
     }
 }
 
-/// A label names a place, whose hosts are expected to stop. IDs may mean only the stores' processes, which
-/// have to be able to restart even beside the only member.
+/// A label or a host names a place, whose hosts are expected to stop. IDs and addresses may mean only the
+/// stores' processes, which have to be able to restart even beside the only member.
 fn without_pd_quorum(check: StopCheck, lost: &LostQuorum, is_place: bool) -> StopCheck {
     let (named, reasons) = (store_names(&check.stores), vec![lost.reason.clone()]);
     if lost.is_permanent && !is_place {

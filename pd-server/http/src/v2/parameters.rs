@@ -82,9 +82,9 @@ pub fn stores(name: &str, selector: &str, cluster: &Cluster) -> Result<Vec<u64>,
         .map_err(|text| ErrorResponse::parameter(name, format!("{name}: {text}")))
 }
 
-/// True if a path names its stores by label or names several, instead of having one ID.
+/// True if a path names its stores in any other way than by one ID.
 pub fn is_selector(text: &str) -> bool {
-    text.contains(['=', ','])
+    !text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// An ID from a path, which is a positive whole number.

@@ -41,7 +41,7 @@ pub fn routes() -> Vec<Route> {
     path = "/pd/api/v2/ok-to-stop",
     tag = "stops",
     params(
-        ("stores" = String, Query, description = "IDs or labels: `4,7` or `zone=z1`"),
+        ("stores" = String, Query, description = "IDs, addresses, hosts or labels: `4,7` or `zone=z1`"),
         ("max" = Option<usize>, Query, minimum = 1, maximum = 65535, description = "Also propose up to this many of them that may stop together"),
     ),
     responses(
@@ -128,7 +128,7 @@ async fn hold(session: Session, RawQuery(query): RawQuery, body: Bytes) -> V2Res
     path = "/pd/api/v2/holds",
     tag = "stops",
     params(
-        ("stores" = String, Query, description = "IDs or labels: `4,7` or `zone=z1`"),
+        ("stores" = String, Query, description = "IDs, addresses, hosts or labels: `4,7` or `zone=z1`"),
         ("by" = Option<String>, Query, description = "The holder"),
         ("user" = Option<String>, Query, description = "Without `by`: the holder, or the user who requested the hold"),
     ),

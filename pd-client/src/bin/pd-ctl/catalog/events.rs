@@ -26,7 +26,7 @@ pub fn command() -> Command {
             None,
             "15 min before and after this time in UTC, such as 02:30 or \"2026-05-04 02:30\"",
         ))
-        .flag(Flag::text("store", None, "only events of these stores, such as 4 or zone=z1"))
+        .flag(Flag::text("store", None, "only events of these stores, such as 4, 10.0.0.1:20160 or zone=z1"))
 }
 
 async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {

@@ -2,7 +2,7 @@
 
 use api::StoreLoss;
 
-use super::store_path;
+use super::{SELECTOR, store_path};
 use crate::command::{Args, Command, Work};
 use crate::command_output::CommandOutput;
 use crate::failure::Failure;
@@ -15,7 +15,7 @@ pub fn command() -> Command {
         "show what would happen if a store were lost",
         vec![Command::new(
             "store",
-            "<store_id|label=value>...",
+            SELECTOR,
             "show what would happen to a store's regions if it were lost",
             Work::Flow(|session, args| Box::pin(of_store(session, args))),
         )],

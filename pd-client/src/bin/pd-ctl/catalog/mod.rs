@@ -46,10 +46,17 @@ mod why;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use api::{Subject, Why};
+
 use crate::command::{Args, Command, Flag, Work};
 use crate::command_output::CommandOutput;
 use crate::failure::Failure;
+use crate::request::{ApiRequest, escaped};
+use crate::session::Session;
 use crate::{completion, help, manual, top, units};
+
+/// The usage of a command that accepts a selector.
+const SELECTOR: &str = "<store_id|address|host|label=value>...";
 
 pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
     Command::group(
@@ -165,9 +172,9 @@ fn current_user() -> String {
 
 /// The arguments as one selector of stores, such as `4,7` or `zone=z1`.
 fn selector(args: &Args) -> Result<String, Failure> {
-    if args.words.is_empty() {
+    if args.words.iter().all(|word| word.trim().is_empty()) {
         return Err(Failure::usage().advise(
-            "name stores by ID or label, such as 4,7 or zone=z1; `pd-ctl -o table store` lists them",
+            "name stores by ID, address, host or label, such as 4,7 or zone=z1; `pd-ctl -o table store` lists them",
         ));
     }
     Ok(args.words.join(","))
@@ -175,11 +182,32 @@ fn selector(args: &Args) -> Result<String, Failure> {
 
 /// A selector as the last part of a path.
 fn store_path(args: &Args) -> Result<String, Failure> {
-    let selector = selector(args)?;
-    if selector.contains(['=', ',']) {
-        return Ok(crate::request::escaped(&selector));
-    }
-    number_or(&selector, "store_id should be a number, or a label such as zone=z1").map(|id| id.to_string())
+    selector(args).map(|selector| escaped(&selector))
+}
+
+/// Replaces an address in `--store` by the ID of its store, for requests that accept only an ID.
+async fn with_store_id(session: &Session, mut args: Args) -> Result<Args, Failure> {
+    let Some(store) = args.flags.get_mut("store").filter(|store| store.parse::<u64>().is_err()) else {
+        return Ok(args);
+    };
+    let (_, found): (_, Why) =
+        crate::why::read(session, format!("/pd/api/v2/why/store/{}", escaped(store))).await?;
+    let Subject::Store(id) = found.subject else {
+        return Err(Failure::typed(format!(
+            "--store is {store:?}, but must be the ID or address of one store\n"
+        )));
+    };
+    *store = id.to_string();
+    Ok(args)
+}
+
+/// Like [`Work::Ask`], for a command with `--store`.
+async fn ask_about_store(
+    session: Session,
+    args: Args,
+    ask: fn(&Args) -> Result<ApiRequest, Failure>,
+) -> Result<CommandOutput, Failure> {
+    ask(&with_store_id(&session, args).await?)?.send(&session).await
 }
 
 /// Parses an unsigned number. The error has the same text as in tikv/pd.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::{Forecast, ForecastStore};
 
+use super::SELECTOR;
 use super::placement::rule_file;
 use crate::command::{Args, Command, Flag, Work};
 use crate::command_output::CommandOutput;
@@ -23,7 +24,7 @@ pub fn command() -> Command {
         vec![
             Command::new(
                 "drain",
-                "<store_id|label=value>...",
+                SELECTOR,
                 "predict what would move if stores were removed",
                 Work::Flow(|session, args| Box::pin(with_stores(session, args, "drain"))),
             )
@@ -47,7 +48,7 @@ pub fn command() -> Command {
             ),
             Command::new(
                 "lose",
-                "<store_id|label=value>...",
+                SELECTOR,
                 "predict what would move if stores were lost",
                 Work::Flow(|session, args| Box::pin(with_stores(session, args, "lose"))),
             )

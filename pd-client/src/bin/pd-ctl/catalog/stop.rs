@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::plan::TIMEOUT;
-use super::{author, current_user, duration, selector};
+use super::{SELECTOR, author, current_user, duration, selector};
 use crate::client::LOOK_FIRST;
 use crate::command::{Args, Command, Flag, Work};
 use crate::command_output::CommandOutput;
@@ -23,7 +23,6 @@ use crate::session::Session;
 use crate::{units, why};
 
 const HOLDS: &str = "/pd/api/v2/holds";
-const STORES: &str = "<store_id|label=value>...";
 const NO_HOLD: &str = "no hold: ";
 const POLL: Duration = Duration::from_millis(250);
 /// `hold` stops waiting once no leader has moved for this time.
@@ -38,7 +37,7 @@ const NOTE_AFTER: Duration = Duration::from_secs(1);
 
 pub fn ok_to_stop() -> Command {
     let about = "check whether stores may stop now (exits with 1 if a region or PD would lose its quorum)";
-    Command::new("ok-to-stop", STORES, about, Work::Flow(|session, args| Box::pin(check(session, args))))
+    Command::new("ok-to-stop", SELECTOR, about, Work::Flow(|session, args| Box::pin(check(session, args))))
         .flag(Flag::text(
             "max",
             None,
@@ -50,7 +49,7 @@ pub fn hold() -> Command {
     let about = "reserve stores for a stop if that is safe: move their leaders away, and delay the repair of their replicas";
     Command::new(
         "hold",
-        STORES,
+        SELECTOR,
         about,
         Work::Flow(|session, args| Box::pin(reserve_with_note(session, args))),
     )
@@ -60,7 +59,7 @@ pub fn hold() -> Command {
 
 pub fn unhold() -> Command {
     let work = Work::Flow(|session, args| Box::pin(release(session, args)));
-    Command::new("unhold", STORES, "end your hold of stores", work).flag(Flag::text(
+    Command::new("unhold", SELECTOR, "end your hold of stores", work).flag(Flag::text(
         "by",
         None,
         "whose hold to end (default: the current user's)",

@@ -163,11 +163,16 @@ fn ago_ms(flag: &str, value: &str) -> Result<u64, Failure> {
 
 /// The value of `--by`, or else the current user.
 fn author(args: &Args) -> String {
-    args.flag("by").map_or_else(current_user, str::to_owned)
+    args.flag("by").map_or_else(|| current_user(args), str::to_owned)
 }
 
-fn current_user() -> String {
-    std::env::var("USER").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "pd-ctl".to_owned())
+/// The user who logs in to PD, or else the account on this machine, which several people may share.
+fn current_user(args: &Args) -> String {
+    let login = args.flag("user").map(str::to_owned).or_else(|| std::env::var("PD_USER").ok());
+    // A password can follow the name.
+    let name = login.and_then(|login| login.split(':').next().map(str::to_owned));
+    let mut names = name.into_iter().chain(std::env::var("USER"));
+    names.find(|name| !name.is_empty()).unwrap_or_else(|| "pd-ctl".to_owned())
 }
 
 /// The arguments as one selector of stores, such as `4,7` or `zone=z1`.

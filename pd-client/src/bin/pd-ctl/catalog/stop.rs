@@ -164,8 +164,8 @@ async fn request_hold(session: &Session, args: &Args, for_s: u64) -> Result<(Str
     };
     let body = json!({ "stores": selector(args)?, "for_s": for_s, "by": author(args) });
     let mut with_user = body.clone();
-    if author(args) != current_user() {
-        with_user["user"] = current_user().into();
+    if author(args) != current_user(args) {
+        with_user["user"] = current_user(args).into();
     }
     match post(with_user).await {
         Err(failure) if old_leader::lacks("user", &failure) => post(body).await,

@@ -165,3 +165,9 @@ async fn a_busy_leader_is_not_blamed_on_the_quorum() {
     let (code, text) = run(check, "1", ("by", "bob"), vec![("GET ok-to-stop?stores=1 ", 503, busy)]).await;
     assert!(code == FAILED && text.ends_with("try again in a few seconds"), "{text}");
 }
+
+#[tokio::test]
+async fn after_a_login_the_holder_is_the_user_of_pd() {
+    let script = vec![("DELETE holds?stores=1&user=ann ", 200, list(&[]))];
+    assert_eq!(run(release, "1", ("user", "ann:secret"), script).await, (0, "Success!\n".to_owned()));
+}

@@ -264,7 +264,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
         (&["config", "affinity", "show"], 0, "{}"),
         (&["member", "leader", "resign"], 0, "Success!"),
         (&["member", "leader", "transfer", "pd9"], 1, "Failed"),
-        (&["member", "delete", "name", "pd9"], 1, "Failed"),
+        (&["member", "delete", "name", "pd9"], 0, "not found, pd: pd9"),
     ];
     let mut wrong = Vec::new();
     for (words, wanted, text) in cases {

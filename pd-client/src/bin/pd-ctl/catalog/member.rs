@@ -137,7 +137,17 @@ async fn delete_by_name(session: Session, args: Args) -> Result<CommandOutput, F
             delete("id", &own.unwrap_or(listed).to_string(), name).send(&session).await
         }
         // The leader knows whether a member with this name was removed before.
-        None => delete("name", name, name).send(&session).await,
+        None => match delete("name", name, name).send(&session).await {
+            // KubeBlocks also removes pods that never joined. It accepts this message, but only with exit
+            // code 0.
+            Err(failure) if failure.words.contains("not found, pd: ") => {
+                eprintln!(
+                    "hint: no member has this name, so nothing was changed; `pd-ctl member` lists them"
+                );
+                Ok(CommandOutput::words(failure.words))
+            }
+            result => result,
+        },
     }
 }
 

@@ -1,13 +1,12 @@
-//! Notes what a transaction changes, for the audit log. Records in JSON are compared field by field.
+//! Notes what a transaction changes, for the audit log. Records with fields are compared field by field.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
 use bytes::Bytes;
 use prost::Message;
 use proto::keyspacepb::KeyspaceMeta;
-use proto::resource_manager::ResourceGroup;
-use serde_json::{Map, Value};
+use proto::resource_manager::{ResourceGroup, TokenBucket};
+use serde_json::{Map, Value, json};
 
 use super::{KeyRange, KeyValue, Kv, Op, OpResult, Txn, TxnResult, compute_in_place};
 use crate::audit_record::{AuditRecord, Change};
@@ -180,15 +179,14 @@ pub fn readable(name: String) -> String {
 
 fn note_record(audit: &AuditRecord, name: &str, before: Option<&[u8]>, after: Option<&[u8]>) {
     let object = |value: Option<&[u8]>| match value {
-        Some(value) => serde_json::from_slice::<Map<String, Value>>(value).ok().map(Value::Object),
+        Some(value) => decoded(name, value),
         None => Some(Value::Null),
     };
     match (object(before), object(after)) {
         (Some(before), Some(after)) => note_fields(audit, name, &before, &after),
         _ => {
-            let shown = |value: Option<&[u8]>| {
-                value.map(|value| redacted(name, record(name, value))).unwrap_or_default()
-            };
+            let shown =
+                |value: Option<&[u8]>| value.map(|value| redacted(name, text(value))).unwrap_or_default();
             audit.note(name, &shown(before), &shown(after));
         }
     }
@@ -237,19 +235,53 @@ fn fields<'a>(value: &'a Value, none: &'a Map<String, Value>) -> Option<&'a Map<
     }
 }
 
-/// The text of a record that is no JSON object.
-fn record(name: &str, value: &[u8]) -> String {
-    fn decoded<M: Message + Default + Debug>(value: &[u8]) -> Option<String> {
-        M::decode(value).ok().map(|message| format!("{message:?}"))
-    }
-    let message = if name.starts_with("keyspaces/meta/") {
-        decoded::<KeyspaceMeta>(value)
-    } else if name.starts_with(RESOURCE_GROUPS) {
-        decoded::<ResourceGroup>(value)
+/// The fields of a record. `None` if it has only one value.
+fn decoded(name: &str, value: &[u8]) -> Option<Value> {
+    if let Ok(fields) = serde_json::from_slice::<Map<String, Value>>(value) {
+        Some(Value::Object(fields))
+    } else if name.starts_with("keyspaces/meta/") {
+        let meta = KeyspaceMeta::decode(value).ok()?;
+        Some(json!({ "name": meta.name, "state": meta.state().as_str_name(), "config": meta.config }))
+    } else if name.starts_with(RESOURCE_GROUPS) && name.contains("/settings/") {
+        ResourceGroup::decode(value).ok().as_ref().map(group_settings)
     } else {
         None
+    }
+}
+
+fn group_settings(group: &ResourceGroup) -> Value {
+    let bucket = |bucket: Option<&TokenBucket>| {
+        let limits = bucket?.settings.as_ref()?;
+        Some(json!({ "fill_rate": limits.fill_rate, "burst_limit": limits.burst_limit }))
     };
-    message.unwrap_or_else(|| text(value))
+    let raw = group.raw_resource_settings.as_ref().map(|raw| {
+        let [cpu, read, write] = [&raw.cpu, &raw.io_read, &raw.io_write].map(|it| bucket(it.as_ref()));
+        json!({ "cpu": cpu, "io_read": read, "io_write": write })
+    });
+    let runaway = group.runaway_settings.as_ref().map(|runaway| {
+        let (rule, watch) = (runaway.rule.as_ref(), runaway.watch.as_ref());
+        json!({
+            "exec_elapsed_time_ms": rule.map(|rule| rule.exec_elapsed_time_ms),
+            "processed_keys": rule.map(|rule| rule.processed_keys),
+            "request_unit": rule.map(|rule| rule.request_unit),
+            "action": runaway.action().as_str_name(),
+            "switch_group_name": runaway.switch_group_name,
+            "watch_type": watch.map(|watch| watch.r#type().as_str_name()),
+            "watch_duration_ms": watch.map(|watch| watch.lasting_duration_ms),
+        })
+    });
+    let background = group
+        .background_settings
+        .as_ref()
+        .map(|it| json!({ "job_types": it.job_types, "utilization_limit": it.utilization_limit }));
+    json!({
+        "mode": group.mode().as_str_name(),
+        "priority": group.priority,
+        "ru": bucket(group.r_u_settings.as_ref().and_then(|units| units.r_u.as_ref())),
+        "raw": raw,
+        "runaway": runaway,
+        "background": background,
+    })
 }
 
 /// Text as it is, and other bytes in hexadecimal.
@@ -286,6 +318,22 @@ mod tests {
         ];
         assert_eq!(noted("/pd/7/config", Some(before), Some(after)), expected);
         assert!(noted("/pd/7/config/record", Some("{}"), Some("[]")).is_empty());
+    }
+
+    #[test]
+    fn a_resource_group_is_noted_by_its_settings() {
+        use proto::resource_manager::{GroupRequestUnitSettings, TokenLimitSettings};
+
+        let group = |fill_rate| {
+            let settings = Some(TokenLimitSettings { fill_rate, ..TokenLimitSettings::default() });
+            let r_u = Some(TokenBucket { settings, ..TokenBucket::default() });
+            let r_u_settings = Some(GroupRequestUnitSettings { r_u });
+            ResourceGroup { name: "batch".into(), r_u_settings, ..ResourceGroup::default() }.encode_to_vec()
+        };
+        let (name, before, after) = ("resource_group/settings/batch", group(100), group(200));
+        let expected =
+            Change { name: format!("{name}.ru.fill_rate"), before: "100".into(), after: "200".into() };
+        assert_eq!(record_changes(name, Some(before.as_slice()), Some(after.as_slice())), [expected]);
     }
 
     #[test]

@@ -262,6 +262,8 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
         (&["affinity", "delete", "--table-id=7"], 1, "force=true"),
         (&["affinity", "delete", "--table-id=7", "--force"], 0, "Success! Affinity group deleted"),
         (&["config", "affinity", "show"], 0, "{}"),
+        (&["config", "show", "max-store-down-time"], 0, "m0s\"\n"),
+        (&["config", "show", "nope"], 1, "not the name of exactly one setting"),
         (&["member", "leader", "resign"], 0, "Success!"),
         (&["member", "leader", "transfer", "pd9"], 1, "Failed"),
         (&["member", "delete", "name", "pd9"], 0, "not found, pd: pd9"),

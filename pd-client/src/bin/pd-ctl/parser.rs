@@ -119,7 +119,8 @@ fn arguments(root: &Command, path: &[&'static str], words: &[&str]) -> Result<Ar
                 };
                 set(&mut args, &flag, value)?;
             }
-        } else if command.runs() && unsupported::reason(path, word).is_none() {
+        } else if command.runs() && unsupported::reason(path, word).or(unknown::guessed(path, word)).is_none()
+        {
             args.words.push(word.to_owned());
         } else {
             return Err(unknown::command(root, path, word));

@@ -10,7 +10,7 @@ use crate::command_output::CommandOutput;
 use crate::failure::{Failure, FailureKind};
 use crate::request::{ApiRequest, Show};
 use crate::session::Session;
-use crate::units;
+use crate::{units, why};
 
 /// Items that `config show` leaves out. They are old names of other items, or lists for which there are
 /// better commands.
@@ -31,6 +31,7 @@ const NOISY: [&str; 14] = [
     "disable-remove-down-replica",
 ];
 
+const ITEMS: &str = "/pd/api/v2/config?origin=1";
 /// Route of the limits of calls, and of the switch of the audit log.
 const SERVICE_MIDDLEWARE: &str = "/pd/api/v1/service-middleware/config";
 
@@ -65,8 +66,8 @@ fn show() -> Command {
     let work = Work::Flow(|session, args| Box::pin(main_items(session, args)));
     Command::new(
         "show",
-        "[replication|label-property|all]",
-        "show replication and schedule config of PD",
+        "[<option>|replication|label-property|all]",
+        "show one setting, or those of replication and scheduling",
         work,
     )
     .flag(FROM_PD)
@@ -129,8 +130,21 @@ fn section(args: &Args, section: &str) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(format!("/pd/api/v1/config{section}")).with_error_prefix("Failed to get config: "))
 }
 
-/// The sections that people change, sorted by name.
+async fn one_item(session: &Session, name: &str) -> Result<CommandOutput, Failure> {
+    let (_, config): (_, ConfigView) = why::read(session, ITEMS.to_owned()).await?;
+    let item = named(&config.items, name).ok_or_else(|| {
+        Failure::typed(format!(
+            "{name:?} is not the name of exactly one setting; `pd-ctl config show all` lists them\n"
+        ))
+    })?;
+    Ok(CommandOutput::json(item.value.to_string(), None))
+}
+
+/// The sections that people change, sorted by name, unless the user names one item.
 async fn main_items(session: Session, args: Args) -> Result<CommandOutput, Failure> {
+    if let [name] = args.words.as_slice() {
+        return one_item(&session, name).await;
+    }
     let whole = section(&args, "")?.send(&session).await?;
     let mut config: Value = serde_json::from_str(&whole.text)
         .map_err(|error| Failure::local(format!("Failed to unmarshal config: {error}\n")))?;
@@ -170,7 +184,7 @@ async fn set_item(session: Session, args: Args) -> Result<CommandOutput, Failure
     if failure.kind != FailureKind::Refused(StatusCode::BAD_REQUEST) {
         return Err(failure);
     }
-    let items = ApiRequest::get("/pd/api/v2/config?origin=1").send(&session).await.ok();
+    let items = ApiRequest::get(ITEMS).send(&session).await.ok();
     let config = items.and_then(|items| serde_json::from_str::<ConfigView>(&items.text).ok());
     match config.and_then(|config| takes(&config.items, name)) {
         Some(advice) => Err(failure.advise(advice)),
@@ -178,13 +192,17 @@ async fn set_item(session: Session, args: Args) -> Result<CommandOutput, Failure
     }
 }
 
-/// The values that an item accepts. The name may lack its section. `None` if no item or several items match.
-fn takes(items: &[ConfigItem], name: &str) -> Option<String> {
+/// The name may lack its section. `None` if no item or several items match.
+fn named<'a>(items: &'a [ConfigItem], name: &str) -> Option<&'a ConfigItem> {
     let exact = items.iter().find(|item| item.item == name);
     let is_last = |item: &&ConfigItem| item.item.rsplit_once('.').is_some_and(|(_, last)| last == name);
     let mut alike = items.iter().filter(is_last);
-    let ConfigItem { item, value, origin } =
-        exact.or_else(|| alike.next().filter(|_| alike.next().is_none()))?;
+    exact.or_else(|| alike.next().filter(|_| alike.next().is_none()))
+}
+
+/// The values that an item accepts.
+fn takes(items: &[ConfigItem], name: &str) -> Option<String> {
+    let ConfigItem { item, value, origin } = named(items, name)?;
     let origin = origin.as_ref()?;
     if !origin.replicated {
         let text = format!(

@@ -96,6 +96,18 @@ fn a_command_without_its_group_is_found() {
 }
 
 #[test]
+fn a_command_of_other_tools_leads_to_ours() {
+    for (line, ours) in [
+        ("store list", "`pd-ctl -o table store`"),
+        ("member list", "`pd-ctl -o table member`"),
+        ("store drain 4", "`pd-ctl store delete ID`"),
+        ("config get max-replicas", "`pd-ctl config show NAME`"),
+    ] {
+        assert!(parsed(line).unwrap_err().advice.unwrap().contains(ours), "{line}");
+    }
+}
+
+#[test]
 fn the_path_ends_where_a_word_is_no_command() {
     let path = |line: &str| find_command(&ROOT, &words(line)).0.join(" ");
     assert_eq!(path("hot store"), "hot store");

@@ -10,6 +10,9 @@ use crate::unsupported;
 pub fn command(root: &Command, path: &[&'static str], word: &str) -> Failure {
     let full = std::iter::once(root.name).chain(path.iter().copied()).collect::<Vec<_>>().join(" ");
     let words = format!("unknown command \"{word}\" for \"{full}\"\n");
+    if let Some(advice) = guessed(path, word) {
+        return Failure::typed(words).advise(advice);
+    }
     // People also leave out the group of a command.
     let mut elsewhere = Vec::new();
     find_named(root, root.name, word, &mut elsewhere);
@@ -21,6 +24,21 @@ pub fn command(root: &Command, path: &[&'static str], word: &str) -> Failure {
     };
     let shows = if path.is_empty() { Shows::Words } else { Shows::Help };
     Failure { shows, ..Failure::typed(words) }.advise(advice)
+}
+
+/// The advice for a command that people expect from other tools.
+pub fn guessed(path: &[&str], word: &str) -> Option<&'static str> {
+    match (path, word) {
+        (["store"], "list") => Some("`pd-ctl -o table store` lists the stores"),
+        (["member"], "list") => Some("`pd-ctl -o table member` lists the members"),
+        (["store"], "drain") => Some(
+            "`pd-ctl plan drain ID` previews a drain, and `pd-ctl store delete ID` drains the store and removes it. For a restart, use `pd-ctl hold ID`",
+        ),
+        (["config"], "get") => {
+            Some("`pd-ctl config show NAME` shows one setting, and `pd-ctl config show all` shows all")
+        }
+        _ => None,
+    }
 }
 
 /// A command such as `store` has both arguments and subcommands, so it reads a mistyped subcommand as an

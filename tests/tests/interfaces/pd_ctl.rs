@@ -127,7 +127,9 @@ async fn top_in_a_terminal() -> Result<()> {
     let json: serde_json::Value = serde_json::from_str(&data.text)?;
     ensure!(json["stores"]["rows"].as_array().is_some_and(|rows| rows.len() == 3), "{json}");
 
-    // `top` keeps running during a change of leader, and shows it.
+    // `top` and `events --follow` keep running during a change of leader, and show it.
+    let events = Terminal::start(&["-u", &all, "events", "--follow"], &[])?;
+    events.shows("Z  ").await?;
     let mut top = Terminal::start(&["-u", &all, "top"], &[])?;
     top.shows("live").await?;
     let leader = cluster.pd_leader().await?;
@@ -137,6 +139,11 @@ async fn top_in_a_terminal() -> Result<()> {
     let name = cluster.members()[new].name().to_owned();
     top.shows(&format!("leader {name}")).await?;
     top.shows(&format!("{name} became the leader")).await.with_context(|| format!("{old} died"))?;
+    events.shows(&format!("instead of {old},")).await?;
+    events.signal(Signal::TERM)?;
+    let followed = events.ended().await?.text;
+    let changes: Vec<&str> = followed.lines().filter(|line| line.contains("Z  leader")).collect();
+    ensure!(changes.windows(2).all(|two| two[0] != two[1]), "an event is repeated: {followed}");
     top.types("gm")?;
     top.shows("MEMBER").await?;
     top.types("q")?;

@@ -1,20 +1,23 @@
 //! `events`: what has happened in the cluster.
 
-use std::time::UNIX_EPOCH;
+use std::io::Write;
+use std::time::{Duration, UNIX_EPOCH};
 
 use api::EventList;
+use serde_json::json;
 
 use super::ago_ms;
 use crate::command::{Args, Command, Flag, Work};
-use crate::command_output::CommandOutput;
-use crate::failure::Failure;
+use crate::command_output::{CommandOutput, Form};
+use crate::failure::{Failure, FailureKind};
 use crate::request::escaped;
 use crate::session::Session;
-use crate::{units, why};
+use crate::{run, units, why};
 
 const DAY_MS: u64 = 86_400_000;
 /// `--around` shows this much time on each side.
 const AROUND_MS: u64 = 15 * 60_000;
+const POLL: Duration = Duration::from_secs(1);
 
 pub fn command() -> Command {
     let about =
@@ -26,45 +29,88 @@ pub fn command() -> Command {
             None,
             "15 min before and after this time in UTC, such as 02:30 or \"2026-05-04 02:30\"",
         ))
+        .flag(Flag::switch("follow", Some('f'), "keep printing new events (with -o json, one per line)"))
         .flag(Flag::text("store", None, "only events of these stores, such as 4, 10.0.0.1:20160 or zone=z1"))
 }
 
 async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
-    let mut path = match (args.flag("since"), args.flag("around")) {
-        (Some(_), Some(_)) => return Err(Failure::typed("only one of --since and --around can be given\n")),
-        (since, None) => format!("/pd/api/v2/events?since_ms={}", ago_ms("since", since.unwrap_or("1h"))?),
-        (None, Some(time)) => {
+    let mut filter = args.flag("store").map(|store| format!("&store={}", escaped(store))).unwrap_or_default();
+    let since_ms = match args.flag("around") {
+        None => ago_ms("since", args.flag("since").unwrap_or("1h"))?,
+        Some(_) if args.is_set("since") || args.is_set("follow") => {
+            return Err(Failure::typed("--around cannot be combined with --since or --follow\n"));
+        }
+        Some(time) => {
             let at_ms = moment_ms(time, units::now_ms()).ok_or_else(|| {
                 Failure::typed(format!("--around is {time:?}, which is not a time\n"))
                     .advise("for example, --around 02:30 or --around \"2026-05-04 02:30\", in UTC")
             })?;
-            format!(
-                "/pd/api/v2/events?since_ms={}&until_ms={}",
-                at_ms.saturating_sub(AROUND_MS),
-                at_ms + AROUND_MS
-            )
+            filter += &format!("&until_ms={}", at_ms + AROUND_MS);
+            at_ms.saturating_sub(AROUND_MS)
         }
     };
-    if let Some(store) = args.flag("store") {
-        path += &format!("&store={}", escaped(store));
+    if args.is_set("follow") {
+        return follow(&session, since_ms, &filter).await;
     }
-    let (json, list): (_, EventList) = why::read(&session, path).await?;
-    let mut lines: Vec<String> = list
-        .more
-        .then(|| "older events were left out; use --around to see them".to_owned())
-        .into_iter()
-        .collect();
-    lines.extend(list.events.iter().map(|event| {
+
+    let (json, list) = read(&session, since_ms, &filter).await?;
+    let text = if list.events.is_empty() { "no events in this time\n".to_owned() } else { lines(&list) };
+    Ok(CommandOutput::listing(session.form, text, json))
+}
+
+async fn read(session: &Session, since_ms: u64, filter: &str) -> Result<(String, EventList), Failure> {
+    why::read(session, format!("/pd/api/v2/events?since_ms={since_ms}{filter}")).await
+}
+
+/// Prints events until the user interrupts it or closes the pipe. The events of one moment are written
+/// together, and their times only increase, even across leaders. So no event is repeated or missed.
+async fn follow(session: &Session, mut since_ms: u64, filter: &str) -> Result<CommandOutput, Failure> {
+    let (_, mut list) = read(session, since_ms, filter).await?;
+    loop {
+        let text = match session.form {
+            Form::Json => list.events.iter().map(|event| format!("{}\n", json!(event))).collect(),
+            Form::Usual | Form::Table => lines(&list),
+        };
+        if !run::print(&text)? {
+            return Ok(CommandOutput::words(""));
+        }
+        since_ms = list.events.last().map_or(since_ms, |event| event.at_ms + 1);
+        list = poll(session, since_ms, filter).await?;
+    }
+}
+
+/// Waits through an outage of PD, because that is when people watch the events.
+async fn poll(session: &Session, since_ms: u64, filter: &str) -> Result<EventList, Failure> {
+    let mut is_noted = false;
+    loop {
+        tokio::time::sleep(POLL).await;
+        let failure = match read(session, since_ms, filter).await {
+            Ok((_, list)) => return Ok(list),
+            Err(failure) => failure,
+        };
+        if matches!(failure.kind, FailureKind::Refused(status) if status.is_client_error()) {
+            return Err(failure);
+        }
+        if !is_noted {
+            // If standard error is closed, the note cannot be shown anywhere.
+            let _ = writeln!(
+                std::io::stderr(),
+                "note: retrying, because {}",
+                units::plain(failure.words.trim_end())
+            );
+            is_noted = true;
+        }
+    }
+}
+
+fn lines(list: &EventList) -> String {
+    let more = list.more.then(|| "older events were left out; use --around to see them".to_owned());
+    let events = list.events.iter().map(|event| {
         let text = event.text.strip_prefix("ended ").unwrap_or(&event.text);
         format!("{}  {:9}  {text}", units::moment(event.at_ms), event.kind)
-    }));
-    lines.extend(lines.is_empty().then(|| "no events in this time".to_owned()));
-    Ok(CommandOutput::listing(
-        session.form,
-        lines.iter().map(|line| units::plain(line) + "\n").collect(),
-        json,
-    ))
+    });
+    more.into_iter().chain(events).map(|line| units::plain(&line) + "\n").collect()
 }
 
 /// A time in UTC, with or without seconds. Without a date, it is the most recent such time.

@@ -260,8 +260,8 @@ fn no_command_panics_whatever_is_typed() -> Result<()> {
         let help = run_pd_ctl(&[&typed[..], &["--help"]].concat())?;
         let help = text(&help.stdout);
         ensure!(help.contains("Usage:"), "{typed:?}: {help}");
-        let listed = help.lines().skip_while(|line| *line != "Available Commands:").skip(1);
-        for line in listed.take_while(|line| !line.is_empty()) {
+        let sections = help.split("\n\n").filter_map(|part| part.split_once(" Commands:\n"));
+        for line in sections.flat_map(|(_, listed)| listed.lines()) {
             let name = line.split_whitespace().next().context("a name")?.to_owned();
             groups.push([group.clone(), vec![name]].concat());
         }

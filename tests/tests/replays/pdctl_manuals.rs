@@ -26,7 +26,7 @@ const SCRIPTS: [(&str, i32, &str); 10] = [
     (r"printf 'nope\nconfig set leader-schedule-limit 12\n' | ctl || limit", 0, "limit 11"),
     (r"printf '\377' | ctl", 1, "cannot read standard input"),
     (r#"echo 'store 1 --jq=.store.state_name=="Up"' | ctl"#, 0, "true"),
-    ("ctl </dev/null", 0, "Available Commands:"),
+    ("ctl </dev/null", 0, "Everyday Commands:"),
     // A complete command leaves the input to the loop.
     (r"printf '1\n2\n3\n' | while read id; do ctl store $id --jq=.store.id; done", 0, "1 2 3"),
     (

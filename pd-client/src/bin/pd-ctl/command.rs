@@ -10,12 +10,16 @@ use crate::failure::Failure;
 use crate::request::ApiRequest;
 use crate::session::Session;
 
+const NO_SECTION: &str = "Available";
+
 pub struct Command {
     pub name: &'static str,
     /// The arguments, as in tikv/pd's usage line.
     pub usage: &'static str,
     /// One line for the list of commands.
     pub about: &'static str,
+    /// The heading under which the help lists it.
+    pub section: &'static str,
     /// The command to use instead. It is printed before the response.
     pub deprecated: Option<&'static str>,
     /// Whether a word such as `-1` is an argument instead of a flag.
@@ -59,6 +63,7 @@ impl Command {
             name,
             usage,
             about,
+            section: NO_SECTION,
             deprecated: None,
             accepts_negative: false,
             flags: Vec::new(),
@@ -96,6 +101,17 @@ impl Command {
 
     pub fn child(&self, name: &str) -> Option<&Command> {
         self.children.iter().find(|child| child.name == name)
+    }
+
+    /// The subcommands that are not deprecated, by section. Those without a section of their own are sorted
+    /// by name.
+    pub fn sections(&self) -> Vec<(&'static str, Vec<&Command>)> {
+        let mut listed: Vec<&Command> =
+            self.children.iter().filter(|child| child.deprecated.is_none()).collect();
+        if listed.iter().all(|child| child.section == NO_SECTION) {
+            listed.sort_by_key(|child| child.name);
+        }
+        listed.chunk_by(|a, b| a.section == b.section).map(|same| (same[0].section, same.to_vec())).collect()
     }
 
     pub fn at(&self, path: &[&str]) -> &Command {

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::parser;
 
 pub fn command() -> Command {
-    let about = "Generate the autocompletion script for the specified shell";
+    let about = "print the completion script for a shell";
     Command::group(
         "completion",
         about,

@@ -1,4 +1,4 @@
-//! Help texts in the same layout as those of tikv/pd's `pd-ctl`.
+//! Help texts in the layout of tikv/pd's `pd-ctl`, except that the top level groups its commands by task.
 
 use crate::command::{Command, Flag};
 use crate::parser::{GLOBAL_FLAGS, ROOT_FLAGS};
@@ -19,11 +19,13 @@ pub fn usage(root: &Command, path: &[&str]) -> String {
         text.push_str(&format!("  {full}{usage} [flags]\n"));
     }
     if !command.children.is_empty() {
-        text.push_str(&format!("  {full} [command]\n\nAvailable Commands:\n"));
-        let shown = || command.children.iter().filter(|child| child.deprecated.is_none());
-        let width = shown().map(|child| child.name.len()).max().unwrap_or(0);
-        let mut children: Vec<&Command> = shown().collect();
-        children.sort_by_key(|child| child.name);
+        text.push_str(&format!("  {full} [command]\n"));
+    }
+    let sections = command.sections();
+    let width =
+        sections.iter().flat_map(|(_, children)| children).map(|child| child.name.len()).max().unwrap_or(0);
+    for (section, children) in sections {
+        text.push_str(&format!("\n{section} Commands:\n"));
         for child in children {
             text.push_str(&format!("  {:width$} {}\n", child.name, child.about));
         }
@@ -61,4 +63,51 @@ fn flags(flags: &[Flag], help: Option<&str>) -> String {
     }
     let width = lines.iter().map(|(left, ..)| left.len()).max().unwrap_or(0);
     lines.iter().map(|(left, _, about)| format!("  {left:width$}   {about}\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Command, of};
+    use crate::catalog::ROOT;
+
+    #[test]
+    fn the_everyday_commands_come_first() {
+        let help = of(&ROOT, &[]);
+        assert!(help.contains("[command]\n\nEveryday Commands:\n  status "), "{help}");
+        assert!(of(&ROOT, &["plan"]).contains("[command]\n\nAvailable Commands:\n  drain "));
+    }
+
+    /// `make generate` writes the list, which has the first two levels of commands.
+    #[test]
+    fn generated_list_of_commands_is_current() {
+        const MARKER: &str = "<!-- `make generate` writes the rest of this page. -->\n";
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/pd-ctl.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let row = |parent: &str, command: &Command| {
+            let usage = if command.runs() { command.usage } else { "..." };
+            let cell = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|");
+            format!(
+                "| `{}` | {} |\n",
+                cell(&format!("{parent} {} {usage}", command.name)),
+                cell(command.about)
+            )
+        };
+
+        let mut made = format!("{}{MARKER}", page.split_once(MARKER).unwrap().0);
+        for (section, commands) in ROOT.sections() {
+            made += &format!("\n### {section}\n\n| command | purpose |\n|---|---|\n");
+            for command in commands {
+                made += &row("", command);
+                for child in command.sections().into_iter().flat_map(|(_, children)| children) {
+                    made += &row(command.name, child);
+                }
+            }
+        }
+
+        if std::env::var_os("UPDATE").is_some() {
+            return std::fs::write(path, &made).unwrap();
+        }
+        let differs = made.lines().zip(page.lines()).find(|(made, written)| made != written);
+        assert!(made == page, "docs/pd-ctl.md is outdated, run `make generate`: {differs:?}");
+    }
 }

@@ -16,7 +16,7 @@ pub fn command() -> Command {
     let update = Work::Flow(|session, args| Box::pin(update(session, args)));
     Command::group(
         "affinity",
-        "affinity group commands",
+        "manage affinity groups, which keep the regions of a table on the same stores",
         vec![
             of_table(Command::new("show", "", "show the affinity group of a table, or all groups", show)),
             of_table(Command::new("delete", "", "delete the affinity group of a table", Work::Ask(delete)))

@@ -10,7 +10,7 @@ use crate::request::{ApiRequest, escaped};
 pub fn command() -> Command {
     Command::group(
         "checker",
-        "checker commands",
+        "pause or resume the checkers, which repair and merge regions",
         vec![
             Command::new("show", "<checker>", "show whether a checker is paused", Work::Ask(show)),
             Command::new("pause", "<checker> <delay_seconds>", "pause a checker", Work::Ask(pause)),

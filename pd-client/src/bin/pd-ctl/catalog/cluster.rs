@@ -15,25 +15,21 @@ use crate::session::Session;
 use crate::table::HEALTH;
 
 pub fn command() -> Command {
-    Command::new("cluster", "", "show the cluster information", Work::Ask(cluster)).with(vec![Command::new(
-        "status",
-        "",
-        "show the cluster status",
-        Work::Ask(status),
-    )])
+    Command::new("cluster", "", "show the cluster's ID and number of replicas", Work::Ask(cluster))
+        .with(vec![Command::new("status", "", "show the cluster status", Work::Ask(status))])
 }
 
 pub fn health() -> Command {
     Command::new(
         "health",
         "",
-        "show all node's health information of the PD cluster",
+        "show which PD members are healthy, even without a leader",
         Work::Ask(members_health),
     )
 }
 
 pub fn log() -> Command {
-    let about = "set log level";
+    let about = "set the log level of all members, or of one";
     Command::new(
         "log",
         "[fatal|error|warn|info|debug] [addr]",
@@ -43,11 +39,16 @@ pub fn log() -> Command {
 }
 
 pub fn min_resolved_ts() -> Command {
-    Command::new("min-resolved-ts", "", "show min resolved ts", Work::Ask(resolved))
+    Command::new(
+        "min-resolved-ts",
+        "",
+        "show the lowest resolved timestamp of all stores",
+        Work::Ask(resolved),
+    )
 }
 
 pub fn ping() -> Command {
-    let about = "show the total time spend ping the PD";
+    let about = "measure the round-trip time to PD";
     Command::new("ping", "", about, Work::Flow(|s, a| Box::pin(round_trip(s, a))))
 }
 

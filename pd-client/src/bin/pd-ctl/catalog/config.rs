@@ -48,7 +48,7 @@ pub fn command() -> Command {
         Command { name: "placement", ..placement::command() }.instead("use placement-rules instead");
     Command::group(
         "config",
-        "tune pd configs",
+        "show or change settings and placement rules",
         vec![
             show(),
             set(),
@@ -89,7 +89,7 @@ fn show() -> Command {
 fn set() -> Command {
     let usage = "<option> <value>, set label-property <type> <key> <value>, set cluster-version <version>";
     let work = Work::Flow(|session, args| Box::pin(set_item(session, args)));
-    Command::new("set", usage, "set the option with value", work).with(vec![
+    Command::new("set", usage, "change a setting", work).with(vec![
         Command::new(
             "label-property",
             "<type> <key> <value>",
@@ -115,7 +115,7 @@ fn set() -> Command {
 fn delete() -> Command {
     Command::group(
         "delete",
-        "delete the config option",
+        "delete a label property",
         vec![Command::new(
             "label-property",
             "<type> <key> <value>",

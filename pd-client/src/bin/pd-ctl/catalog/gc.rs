@@ -19,9 +19,18 @@ use crate::session::Session;
 const NO_KEYSPACE: u32 = u32::MAX;
 
 pub fn service_safe_points() -> Command {
-    Command::new("service-gc-safepoint", "", "show all service gc safepoint", Work::Ask(show)).with(vec![
-        Command::new("delete", "<service ID>", "delete a service gc safepoint", Work::Ask(delete)),
-    ])
+    Command::new(
+        "service-gc-safepoint",
+        "",
+        "show the safe points with which services hold back garbage collection",
+        Work::Ask(show),
+    )
+    .with(vec![Command::new(
+        "delete",
+        "<service ID>",
+        "delete a service gc safepoint",
+        Work::Ask(delete),
+    )])
 }
 
 pub fn states() -> Command {

@@ -22,7 +22,7 @@ const NO_HISTORY: &str = "Failed to get history hotspot: ";
 pub fn command() -> Command {
     Command::group(
         "hot",
-        "show the hotspot status of the cluster",
+        "show the regions and stores that are hot now",
         vec![
             Command::new("write", "[<store_id>]...", "show the hot write regions", Work::Ask(write)),
             Command::new("read", "[<store_id>]...", "show the hot read regions", Work::Ask(read)),

@@ -21,7 +21,7 @@ const CREATION_TIMEOUT: Duration = Duration::from_secs(60);
 pub fn command() -> Command {
     Command::group(
         "keyspace",
-        "keyspace commands",
+        "show, create and change keyspaces",
         vec![show(), create(), configure(), state(), list(), range(), place(), place_as_others()],
     )
 }

@@ -12,8 +12,8 @@ use crate::session::Session;
 use crate::table::STORES;
 
 pub fn command() -> Command {
-    Command::new("label", "", "show the labels", Work::Ask(labels)).with(vec![
-        Command::new("store", "<name> [value]", "show the stores with specify label", Work::Ask(stores)),
+    Command::new("label", "", "show the labels of the stores", Work::Ask(labels)).with(vec![
+        Command::new("store", "<name> [value]", "show the stores that have a label", Work::Ask(stores)),
         Command::new(
             "isolation",
             "[label]",

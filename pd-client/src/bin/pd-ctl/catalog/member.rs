@@ -12,10 +12,10 @@ use crate::table::MEMBERS;
 
 pub fn command() -> Command {
     let members = Work::Flow(|session, args| Box::pin(members(session, args)));
-    Command::new("member", "", "show the PD member status", members).with(vec![
+    Command::new("member", "", "show or remove PD's members, and choose their leader", members).with(vec![
         Command::group(
             "leader",
-            "leader commands",
+            "show or change the leader",
             vec![
                 Command::new("show", "", "show the leader member status", Work::Ask(leader)),
                 Command::new("resign", "", "resign current leader PD's leadership", Work::Ask(resign)),

@@ -59,62 +59,80 @@ use crate::{completion, help, manual, top, units};
 const SELECTOR: &str = "<store_id|address|host|label=value>...";
 
 pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
-    Command::group(
-        "pd-ctl",
-        "Placement Driver control",
-        vec![
-            adopt::command(),
-            affinity::command(),
-            audit::command(),
-            bundle::command(),
-            checker::command(),
-            cluster::command(),
-            cluster::health(),
-            cluster::log(),
-            cluster::min_resolved_ts(),
-            cluster::ping(),
-            completion::command(),
-            config::command(),
-            events::command(),
-            exit(),
-            gc::states(),
-            hand_back::command(),
-            heat::command(),
-            help_of(),
-            stop::hold(),
-            hot::command(),
-            keyspace::command(),
-            label::command(),
-            loss::command(),
-            maintenance::command(),
-            member::command(),
-            mute::mute(),
-            stop::ok_to_stop(),
-            operator::command(),
-            plan::command(),
-            recover::command(),
-            region::command(),
-            resource_manager::command(),
-            rules::command(),
-            scheduler::command(),
-            gc::service_safe_points(),
-            shadow::command(),
-            snapshot::command(),
-            status::command(),
-            store::command(),
-            store::deprecated(),
-            top::command(),
-            tso::command(),
-            stop::unhold(),
-            mute::unmute(),
-            unsafe_recovery::command(),
-            why::command(),
-        ],
-    )
+    let sections = [
+        (
+            "Everyday",
+            vec![
+                status::command(),
+                top::command(),
+                why::command(),
+                events::command(),
+                store::command(),
+                region::command(),
+                member::command(),
+                config::command(),
+            ],
+        ),
+        (
+            "Maintenance",
+            vec![
+                stop::ok_to_stop(),
+                stop::hold(),
+                stop::unhold(),
+                plan::command(),
+                loss::command(),
+                mute::mute(),
+                mute::unmute(),
+                maintenance::command(),
+            ],
+        ),
+        (
+            "Placement and Scheduling",
+            vec![
+                rules::command(),
+                label::command(),
+                heat::command(),
+                hot::command(),
+                operator::command(),
+                scheduler::command(),
+                checker::command(),
+                affinity::command(),
+            ],
+        ),
+        (
+            "Diagnostic",
+            vec![
+                cluster::health(),
+                cluster::ping(),
+                cluster::command(),
+                audit::command(),
+                bundle::command(),
+                cluster::log(),
+                tso::command(),
+            ],
+        ),
+        (
+            "Tenant and Garbage Collection",
+            vec![
+                keyspace::command(),
+                resource_manager::command(),
+                gc::states(),
+                gc::service_safe_points(),
+                cluster::min_resolved_ts(),
+            ],
+        ),
+        ("Backup and Recovery", vec![snapshot::command(), recover::command(), unsafe_recovery::command()]),
+        ("Migration", vec![shadow::command(), adopt::command(), hand_back::command()]),
+        ("Other", vec![help_of(), completion::command(), exit(), store::deprecated()]),
+    ];
+    let commands = sections.into_iter().flat_map(|(section, commands)| {
+        commands.into_iter().map(move |command| Command { section, ..command })
+    });
+    Command::group("pd-ctl", "Placement Driver control", commands.collect())
 });
 
 fn exit() -> Command {
-    Command::new("exit", "", "exit pdctl", Work::Local(leave))
+    Command::new("exit", "", "leave the interactive shell", Work::Local(leave))
 }
 
 /// The shell handles `exit` itself, before this function is called. Elsewhere there is nothing to exit from.
@@ -124,11 +142,8 @@ fn leave(args: &Args) -> Result<CommandOutput, Failure> {
 }
 
 fn help_of() -> Command {
-    Command::new("help", "[command]...", "Help about any command", Work::Local(show_help)).flag(Flag::switch(
-        "man",
-        None,
-        "print the man page for all commands",
-    ))
+    Command::new("help", "[command]...", "show the help of a command", Work::Local(show_help))
+        .flag(Flag::switch("man", None, "print the man page for all commands"))
 }
 
 fn show_help(args: &Args) -> Result<CommandOutput, Failure> {

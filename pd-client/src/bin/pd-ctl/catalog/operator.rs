@@ -13,10 +13,10 @@ const ROLES: [&str; 4] = ["leader", "voter", "follower", "learner"];
 pub fn command() -> Command {
     Command::group(
         "operator",
-        "operator commands",
+        "show, add or cancel operators, which move, split and merge regions",
         vec![
             Command::new("show", "[kind]", "show operators", Work::Ask(show)),
-            Command::new("check", "[region_id]", "checks the status of operator", Work::Ask(check)),
+            Command::new("check", "[region_id]", "show the status of a region's operator", Work::Ask(check)),
             Command::new(
                 "history",
                 "<start>",

@@ -82,7 +82,7 @@ pub fn command() -> Command {
     Command::new(
         "region",
         "<region_id> [--jq=\"<query string>\"]",
-        "show the region status",
+        "show all regions, or find some by ID, key, store or problem",
         Work::Ask(regions),
     )
     .flag(JQ)

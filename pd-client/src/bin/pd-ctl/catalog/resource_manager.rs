@@ -23,7 +23,7 @@ pub fn command() -> Command {
         ],
     );
     let config = Command::group("config", "config commands of the resource manager", vec![controller]);
-    Command::group("resource-manager", "resource-manager commands", vec![config])
+    Command::group("resource-manager", "show or change the settings of resource control", vec![config])
 }
 
 fn show(args: &Args) -> Result<ApiRequest, Failure> {

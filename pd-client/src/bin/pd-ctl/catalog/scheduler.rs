@@ -94,7 +94,7 @@ pub fn command() -> Command {
     ]);
     Command::group(
         "scheduler",
-        "scheduler commands",
+        "show, add, pause and configure schedulers",
         vec![
             Command::new("show", "", "show schedulers", Work::Ask(show))
                 .flag(Flag::text("status", None, "the scheduler status value can be [paused | disabled]"))

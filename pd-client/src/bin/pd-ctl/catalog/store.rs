@@ -21,67 +21,72 @@ const LOST: Flag = Flag::switch(
 const NO_NUMBER: &str = "store_id should be a number";
 
 pub fn command() -> Command {
-    Command::new("store", "[store_id]", "manipulate or query stores", Work::Ask(stores))
-        .flag(JQ)
-        .flag(STATE)
+    Command::new(
+        "store",
+        "[store_id]",
+        "show or remove stores, and set their labels, weights and limits",
+        Work::Ask(stores),
+    )
+    .flag(JQ)
+    .flag(STATE)
+    .with(vec![
+        Command::new(
+            "delete",
+            "<store_id>",
+            "move all replicas off a store, and then remove it",
+            Work::Flow(|session, args| Box::pin(delete(session, args))),
+        )
+        .flag(LOST)
         .with(vec![
             Command::new(
-                "delete",
-                "<store_id>",
-                "delete the store",
-                Work::Flow(|session, args| Box::pin(delete(session, args))),
-            )
-            .flag(LOST)
-            .with(vec![
-                Command::new(
-                    "addr",
-                    "<address>",
-                    "delete store by its address",
-                    Work::Flow(|session, args| Box::pin(delete_address(session, args))),
-                )
-                .flag(LOST),
-            ]),
-            Command::new(
-                "cancel-delete",
-                "<store_id>",
-                "cancel the deletion of the store",
-                Work::Flow(|session, args| Box::pin(cancel(session, args))),
-            )
-            .with(vec![Command::new(
                 "addr",
                 "<address>",
-                "cancel delete store by its address",
-                Work::Flow(|session, args| Box::pin(cancel_address(session, args))),
-            )]),
-            Command::new(
-                "label",
-                "<store_id> <key>=<value> [<key>=<value>]...",
-                "set a store's label value",
-                Work::Ask(label),
+                "delete store by its address",
+                Work::Flow(|session, args| Box::pin(delete_address(session, args))),
             )
-            .flag(Flag::switch("force", Some('f'), "overwrite the label forcibly"))
-            .flag(Flag::switch("rewrite", Some('r'), "overwrite the label forcibly"))
-            .flag(Flag::switch("delete", Some('d'), "delete the label")),
-            Command::new(
-                "weight",
-                "<store_id> <leader_weight> <region_weight>",
-                "set a store's leader and region balance weight",
-                Work::Ask(weight),
-            ),
-            store_limit::command(),
-            Command::new(
-                "check",
-                "[up|offline|tombstone|disconnected|down]",
-                "show all the stores with specific status",
-                Work::Ask(check),
-            ),
-            Command::new(
-                "remove-tombstone",
-                "",
-                "remove tombstone record if only safe",
-                Work::Ask(remove_tombstone),
-            ),
-        ])
+            .flag(LOST),
+        ]),
+        Command::new(
+            "cancel-delete",
+            "<store_id>",
+            "cancel the deletion of the store",
+            Work::Flow(|session, args| Box::pin(cancel(session, args))),
+        )
+        .with(vec![Command::new(
+            "addr",
+            "<address>",
+            "cancel delete store by its address",
+            Work::Flow(|session, args| Box::pin(cancel_address(session, args))),
+        )]),
+        Command::new(
+            "label",
+            "<store_id> <key>=<value> [<key>=<value>]...",
+            "set a store's label value",
+            Work::Ask(label),
+        )
+        .flag(Flag::switch("force", Some('f'), "overwrite the label forcibly"))
+        .flag(Flag::switch("rewrite", Some('r'), "overwrite the label forcibly"))
+        .flag(Flag::switch("delete", Some('d'), "delete the label")),
+        Command::new(
+            "weight",
+            "<store_id> <leader_weight> <region_weight>",
+            "set a store's leader and region balance weight",
+            Work::Ask(weight),
+        ),
+        store_limit::command(),
+        Command::new(
+            "check",
+            "[up|offline|tombstone|disconnected|down]",
+            "show all the stores with specific status",
+            Work::Ask(check),
+        ),
+        Command::new(
+            "remove-tombstone",
+            "",
+            "remove tombstone record if only safe",
+            Work::Ask(remove_tombstone),
+        ),
+    ])
 }
 
 pub fn deprecated() -> Command {

@@ -10,7 +10,12 @@ use crate::failure::Failure;
 const LOGICAL_BITS: u32 = 18;
 
 pub fn command() -> Command {
-    Command::new("tso", "<timestamp>", "parse TSO to the system and logic time", Work::Local(parse))
+    Command::new(
+        "tso",
+        "<timestamp>",
+        "convert a timestamp to its time and logical counter",
+        Work::Local(parse),
+    )
 }
 
 fn parse(args: &Args) -> Result<CommandOutput, Failure> {

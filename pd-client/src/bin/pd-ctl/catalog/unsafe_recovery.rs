@@ -22,7 +22,7 @@ pub fn command() -> Command {
     );
     Command::group(
         "unsafe",
-        "unsafe operations",
+        "recover regions that have permanently lost their quorum",
         vec![
             remove
                 .with(vec![

@@ -413,7 +413,7 @@ codes! {
     OpenAccess, "OPEN_ACCESS", Attention, "Anyone who can connect has full access",
         "Anyone who can connect to a member has full access, because it has no roles configured and listens on an address other than loopback.",
         "Immediately.",
-        "Assign roles to certificates in each member's `security.roles` section. See [security.md](security.md#roles). In a closed test network, you can run `pd-ctl mute OPEN_ACCESS --for 7d` instead.";
+        "Assign roles to certificates in each member's `security.roles` section. See [security.md](security.md#roles). If only trusted programs can reach the members, run `pd-ctl mute OPEN_ACCESS --for 365d` instead. Unlike other mutes, this one can last up to 10 years, and also ends the alert.";
     MembersEven, "MEMBERS_EVEN", Attention, "PD has an even number of members",
         "The group has an even number of members, so it tolerates no more failures than it would with one fewer. A learner may not be promoted until another member joins.",
         "Immediately. This is normal while the group grows or a member is being replaced.",

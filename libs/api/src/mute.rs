@@ -30,7 +30,7 @@ pub struct MuteRequest {
     /// Mute only checks about this object. Without it, all checks with the code are muted.
     #[serde(default)]
     pub subject: Option<Subject>,
-    /// Duration in seconds, at most 7 days.
+    /// Duration in seconds, at most 7 days, or 10 years for `OPEN_ACCESS`.
     #[schema(minimum = 1, maximum = 604_800)]
     pub for_s: u64,
     /// Who mutes it, in 1 to 64 characters.

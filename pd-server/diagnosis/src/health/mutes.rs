@@ -1,6 +1,9 @@
 //! Mutes of checks. A muted check is still reported and counted, together with the end of its mute. It only
 //! has no effect on the health status. Mutes are replicated, so that they survive a change of the leader.
 //! Each mute ends by itself.
+//!
+//! `OPEN_ACCESS` is the exception, because it is a lasting choice in a private network. Its mute can last for
+//! years and removes the check, so that the alert ends too.
 
 use api::{Check, CheckCause, Code, Health, Mute, MuteRequest, Severity, Subject};
 use serde_json::Value;
@@ -9,6 +12,8 @@ use serde_json::Value;
 pub const MUTES_MAX: usize = 64;
 /// Longest mute, in seconds (7 days). After that, a person must set it again.
 pub const FOR_S_MAX: u64 = 7 * 86_400;
+/// Longest mute of `OPEN_ACCESS`, in seconds (10 years).
+const OPEN_ACCESS_FOR_S_MAX: u64 = 3_650 * 86_400;
 /// Most characters in the name of the author.
 const BY_MAX: usize = 64;
 /// Most bytes in the name of a subject, so that all mutes fit into one small value.
@@ -30,7 +35,8 @@ pub enum Unmutable {
 pub fn apply(health: Health, mutes: &[Mute]) -> Health {
     let muted = in_force(mutes, health.as_of_ms);
     let marked = |check| Check { muted_until_ms: until(&check, &muted), ..check };
-    let checks: Vec<Check> = health.checks.into_iter().map(marked).collect();
+    let is_accepted = |check: &Check| check.code == Code::OpenAccess && check.muted_until_ms.is_some();
+    let checks: Vec<Check> = health.checks.into_iter().map(marked).filter(|it| !is_accepted(it)).collect();
     let loud = checks.iter().filter(|check| check.muted_until_ms.is_none());
     let verdict = loud.map(|check| check.severity).min().unwrap_or(Severity::Ok);
     Health { verdict, checks, muted, ..health }
@@ -67,10 +73,20 @@ pub fn without(mutes: &[Mute], code: Code, subject: Option<&Subject>, now_ms: u6
 
 /// Checks the fields that holds have, too.
 pub fn check_time_and_author(for_s: u64, by: &str) -> Result<(), Unmutable> {
-    if !(1..=FOR_S_MAX).contains(&for_s) {
-        let text = format!("for_s is {for_s}, but must be between 1 and {FOR_S_MAX} seconds (7 days)");
+    check_time(for_s, FOR_S_MAX)?;
+    check_author(by)
+}
+
+fn check_time(for_s: u64, limit_s: u64) -> Result<(), Unmutable> {
+    if !(1..=limit_s).contains(&for_s) {
+        let days = limit_s / 86_400;
+        let text = format!("for_s is {for_s}, but must be between 1 and {limit_s} seconds ({days} days)");
         return Err(Unmutable::Field("for_s", text));
     }
+    Ok(())
+}
+
+fn check_author(by: &str) -> Result<(), Unmutable> {
     let letters = by.chars().count();
     if letters == 0 || letters > BY_MAX || by.chars().any(char::is_control) {
         let text = format!("by must name who asks for this, in 1 to {BY_MAX} printable characters");
@@ -87,7 +103,11 @@ fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
         );
         return Err(Unmutable::Field("code", text));
     }
-    check_time_and_author(request.for_s, &request.by)?;
+    check_time(
+        request.for_s,
+        if request.code == Code::OpenAccess { OPEN_ACCESS_FOR_S_MAX } else { FOR_S_MAX },
+    )?;
+    check_author(&request.by)?;
     let is_hex = |key: &str| {
         key.len().is_multiple_of(2) && key.bytes().all(|b| b.is_ascii_digit() || (b'A'..=b'F').contains(&b))
     };
@@ -328,5 +348,15 @@ mod tests {
         assert_eq!(with(&all, &of(0), NOW), Err(Unmutable::Full));
         assert_eq!(with(&all, &of(1), NOW).unwrap().len(), MUTES_MAX, "one of them may be renewed");
         assert_eq!(with(&all, &of(0), NOW + 60_000).unwrap().len(), 1, "what has ended makes room");
+    }
+
+    #[test]
+    fn a_private_network_can_be_accepted_for_years_and_then_fires_no_alert() {
+        let open = || health(vec![about(Code::OpenAccess, &[])]);
+        let accepted = apply(open(), &mutes(&[request(Code::OpenAccess, None, OPEN_ACCESS_FOR_S_MAX)]));
+        assert_eq!((accepted.verdict, accepted.muted.len()), (Severity::Ok, 1));
+        assert!(super::super::counts(&accepted).all(|(.., count)| count == 0), "{accepted:?}");
+        assert_eq!(apply(open(), &[]).verdict, Severity::Attention);
+        assert!(with(&[], &request(Code::OpenAccess, None, OPEN_ACCESS_FOR_S_MAX + 1), NOW).is_err());
     }
 }

@@ -54,7 +54,10 @@ pub fn checks(members: &BTreeMap<String, MemberSecurity>) -> Vec<Check> {
     let summary =
         format!("anyone who can connect to {names} has full access, because no roles are configured");
     let next = format!("assign roles to certificates in security.roles of {names}, and restart");
-    let open_access = of_members(Code::OpenAccess, summary, &open, next);
+    let open_access = of_members(Code::OpenAccess, summary, &open, next).map(|mut check| {
+        check.next.push(format!("pd-ctl mute {} --for 365d", Code::OpenAccess));
+        check
+    });
 
     [files, plain_text, open_access].into_iter().flatten().collect()
 }

@@ -24,7 +24,11 @@ pub fn mute() -> Command {
     let about =
         "temporarily exclude a known problem from the health status; it is still reported and counted";
     let mute = Command::new("mute", "<code>", about, Work::Ask(ask_mute))
-        .flag(Flag::text("for", Some("1h"), "how long to mute it, such as 30m or 2d (at most 7d)"))
+        .flag(Flag::text(
+            "for",
+            Some("1h"),
+            "how long to mute it, such as 30m or 2d (at most 7d, except for OPEN_ACCESS)",
+        ))
         .flag(Flag::text("by", None, "who is muting it (default: the current user)"));
     SUBJECTS.into_iter().fold(mute, Command::flag)
 }

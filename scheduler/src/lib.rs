@@ -72,7 +72,7 @@ pub use model::{
     DownPeer, Flow, LimitKind, Load, LoadKind, LoadMeasure, NodeState, OnRecord, OperatorId, Peer, PeerId,
     PeerRole, Queries, Rate, RegionEpoch, RegionId, RegionMeta, RegionReport, RegionView, SlowTrend,
     SnapshotTime, StoreHealth, StoreId, StoreLabel, StoreLimit, StoreMeta, StoreProblem, StoreState,
-    StoreStats, StoreTraffic, StoreWeights, Time, Traffic, Weight, is_tiflash_label,
+    StoreStats, StoreTraffic, StoreWeights, Time, Traffic, Weight, is_compute_label, is_tiflash_label,
 };
 pub use operator::{
     Cause, EndReason, Gain, IdRange, Measure, OperatorKind, OperatorRequest, OperatorView, Step, StepBlock,

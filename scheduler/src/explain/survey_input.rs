@@ -4,7 +4,7 @@ use super::unfinished::{all_drains, repairs};
 use crate::cluster::{CheckerName, Cluster, Store};
 use crate::config::Config;
 use crate::index::StoreLists;
-use crate::model::{StoreId, StoreState, Time};
+use crate::model::{StoreId, StoreState, Time, is_compute_label};
 use crate::operator::{OperatorController, TargetRole};
 use crate::refusal::Refusal;
 use crate::survey::{Domains, OPERATORS_MAX, SurveyInput, SurveyStore};
@@ -66,6 +66,9 @@ fn all_evicted(cluster: &Cluster, now: Time) -> Vec<StoreId> {
 pub(crate) fn survey_store(cluster: &Cluster, now: Time, store: &Store) -> SurveyStore {
     let lists = cluster.index.store(store.meta.id);
     let is_gone = store.state() == StoreState::Tombstone;
+    // A compute node of TiFlash fills its disk with a cache on purpose.
+    let is_compute = store.meta.labels.iter().any(|label| is_compute_label(&label.key, &label.value));
+    let needs_space = !is_gone && !is_compute;
     SurveyStore {
         store: store.meta.id,
         node_state: store.meta.node_state,
@@ -75,8 +78,8 @@ pub(crate) fn survey_store(cluster: &Cluster, now: Time, store: &Store) -> Surve
         known_replicas: lists.map_or(0, StoreLists::count),
         bytes: lists.map_or(0, |l| l.weight_kib() << 10),
         // Low space is reported even for a busy store. A full disk makes a store busy and can stop it.
-        low_space: store.low_space(&cluster.config).filter(|_| !is_gone),
-        full: store.used_per_mille().filter(|_| !is_gone && store.rejects_writes()),
+        low_space: store.low_space(&cluster.config).filter(|_| needs_space),
+        full: store.used_per_mille().filter(|_| needs_space && store.rejects_writes()),
         flaps: store.crashes.flaps(now).filter(|_| !is_gone),
         is_evicted: store.check_serves(now, &cluster.config).is_ok() && store.is_evicted(&cluster.config),
         damaged: cluster.damage.count(store.meta.id),

@@ -10,8 +10,7 @@ pub use id::{OperatorId, PeerId, RegionEpoch, RegionId, StoreId, Time};
 pub use load::{Load, LoadKind, LoadMeasure, StoreTraffic, Traffic};
 pub use rate::{LimitKind, Rate, StoreLimit, StoreWeights, Weight};
 pub use region::{DownPeer, Flow, Peer, PeerRole, Queries, RegionMeta, RegionReport, RegionView};
-pub(crate) use store::is_compute_label;
 pub use store::{
     NodeState, OnRecord, SlowTrend, SnapshotTime, StoreHealth, StoreLabel, StoreMeta, StoreProblem,
-    StoreState, StoreStats, is_tiflash_label,
+    StoreState, StoreStats, is_compute_label, is_tiflash_label,
 };

@@ -169,7 +169,8 @@ pub fn is_tiflash_label(key: &str, value: &str) -> bool {
 
 /// True for the label of a compute node of TiFlash. Such a node registers as a store, but crashes if it gets
 /// a replica.
-pub(crate) fn is_compute_label(key: &str, value: &str) -> bool {
+#[must_use]
+pub fn is_compute_label(key: &str, value: &str) -> bool {
     key == "engine" && value == "tiflash_compute"
 }
 

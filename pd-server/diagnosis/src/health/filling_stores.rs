@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::{Check, Code};
 use input::number_text::{count, duration};
 use pd_cluster::{Cluster, StoreRecord};
+use scheduler::is_compute_label;
 
 use super::constructors::of_stores;
 
@@ -20,7 +21,11 @@ pub fn find(cluster: &Cluster) -> Vec<(u64, u64)> {
         let seconds = cluster.full_in_s_after(record, MINUTES_MIN)?;
         (seconds < FULL_WITHIN_S).then_some((record.meta.id, seconds))
     };
-    let mut filling: Vec<_> = stores.table.values().filter_map(left).collect();
+    // A compute node of TiFlash fills its disk with a cache on purpose.
+    let needs_space = |record: &&Arc<StoreRecord>| {
+        !record.meta.labels.iter().any(|label| is_compute_label(&label.key, &label.value))
+    };
+    let mut filling: Vec<_> = stores.table.values().filter(needs_space).filter_map(left).collect();
     filling.sort_by_key(|(_, seconds)| *seconds);
     filling
 }

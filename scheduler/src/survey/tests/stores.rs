@@ -307,3 +307,26 @@ fn a_store_with_damaged_replicas_is_reported_until_they_are_gone() {
     scene.planner.handle_damaged_regions(scene.now, StoreId(2), &[]).unwrap();
     assert_eq!(scene.health().findings, Vec::new());
 }
+
+#[test]
+fn the_full_cache_of_a_compute_node_is_no_problem() {
+    for (engine, is_reported) in [("tiflash", true), ("tiflash_compute", false)] {
+        for available_bytes in [1 << 37, 1 << 30] {
+            let mut scene = Scene::new(4, 5);
+            let labels = vec![StoreLabel { key: "engine".into(), value: engine.into() }];
+            let meta = StoreMeta { id: StoreId(4), node_state: NodeState::Serving, labels };
+            scene.planner.handle_store_meta(scene.now, meta).unwrap();
+            let stats = StoreStats {
+                store: StoreId(4),
+                capacity_bytes: 1 << 40,
+                available_bytes,
+                used_bytes: 1 << 39,
+                started_s: 1,
+                ..StoreStats::default()
+            };
+            scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
+            let findings = scene.health().findings;
+            assert_eq!(findings.len(), usize::from(is_reported), "{engine}: {findings:?}");
+        }
+    }
+}

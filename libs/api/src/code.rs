@@ -221,7 +221,7 @@ codes! {
     StoreDown, "STORE_DOWN", Degraded, "{} is down",
         "A store has stopped sending heartbeats. PD recreates its replicas on other stores for every Region that still has a quorum.",
         "After `max-store-down-time` (30 min by default).",
-        "Restart the store. If it will not come back, run `pd-ctl store delete ID`.";
+        "Restart the store. If it will not come back, run `pd-ctl store delete ID`. If its data is lost for good, run `pd-ctl store delete ID --lost` instead, which cannot be undone, and frees its address for a [replacement](stores.md#replace-a-store-that-lost-its-disk).";
     StoreDisconnected, "STORE_DISCONNECTED", Degraded, "{} is down",
         "A store is not sending heartbeats.",
         "After 20 s of silence, or 15 s if its heartbeat stream has closed. A store that reports a longer heartbeat interval, of up to 2 min, gets two intervals. A new leader reports a store that it has not heard from as soon as Region leaders report its peers as down, otherwise after 20 s, or 60 s if no earlier heartbeat is recorded.",
@@ -282,6 +282,10 @@ codes! {
         "A store that is being removed still has replicas that cannot move, or it is empty but cannot become a tombstone.",
         "When the planner can move none of the Regions that it examined, when the store's operators time out repeatedly, or when the change to tombstone fails twice.",
         "`pd-ctl why store ID` gives the reason, such as too few stores, too little space, halted scheduling or a store that accepts no replicas. To keep the store, run `pd-ctl store cancel-delete ID`.";
+    ReplacementBlocked, "REPLACEMENT_BLOCKED", Blocked, "The replacement of {} is rejected",
+        "A new store tries to register at the address of a silent one. This happens when a store starts with an empty data directory, because its disk is lost or not mounted.",
+        "Once the old store is silent, until it returns or is deleted. A new leader knows of it only after the next attempt.",
+        "If the old data still exists, start the store on it. If it is lost for good, run `pd-ctl store delete ID --lost`, which cannot be undone, and [start the new store again](stores.md#replace-a-store-that-lost-its-disk).";
     RepairBlocked, "REPAIR_BLOCKED", Blocked, "Repairs are blocked",
         "The planner cannot repair some Regions.",
         "When waiting alone will not remove the obstacle.",

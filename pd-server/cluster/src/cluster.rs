@@ -1,6 +1,7 @@
 //! The handle of a running cluster. Handlers send requests to the owner through it, and read the Regions and
 //! stores that the owner publishes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -58,6 +59,8 @@ pub struct Cluster {
     pub(crate) wall: Arc<WallClock>,
     pub(crate) members: pd_member::Members,
     reach: Reachability,
+    /// When a new store was last rejected at the address of each of these stores, in ms since 1970.
+    pub(crate) rejected_replacements: Mutex<BTreeMap<u64, u64>>,
     pub(crate) rules: Arc<PlacementRuleOwner>,
     pub(crate) labels: Arc<RegionLabelOwner>,
     pub(crate) recovery: Arc<UnsafeRecovery>,
@@ -178,6 +181,7 @@ impl Cluster {
             requests,
             members: pd.members.clone(),
             reach,
+            rejected_replacements: Mutex::default(),
             rules,
             labels,
             recovery,

@@ -149,3 +149,19 @@ async fn rules_that_lack_a_store_name_its_labels_and_the_last_tiflash_store_can_
     let (status, body) = server.http("DELETE", "/pd/api/v1/store/4").await;
     assert_eq!(status, 200, "{body}");
 }
+
+#[tokio::test]
+async fn tiflash_is_rejected_while_placement_rules_are_off() {
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    let _heartbeats = table(&server, &mut pd).await;
+    server.post("config", json!({"enable-placement-rules": "false"})).await;
+    let tiflash = store(4, &[("engine", "tiflash")]);
+    let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(tiflash.clone()) };
+    let error = pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error.unwrap();
+    assert!(error.message.starts_with("placement rules is disabled"), "{}", error.message);
+    pd.put_store(store(5, &[])).await;
+
+    server.post("config", json!({"enable-placement-rules": "true"})).await;
+    pd.put_store(tiflash).await;
+}

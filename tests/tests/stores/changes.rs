@@ -73,7 +73,21 @@ async fn a_store_that_lost_its_disk_is_replaced_by_the_advised_command() -> Resu
     ensure!(command == advice(&text)?, "{refused} {text}");
 
     let words: Vec<&str> = command.iter().map(String::as_str).collect();
+    eventually("the status and `why` to give the same advice", TIMEOUT, async || {
+        for line in [["status", "--all"].as_slice(), &["why", "store", &lost.to_string()]] {
+            let (_, text) = pd_ctl(&url, line)?;
+            ensure!(text.contains(&format!("next: pd-ctl {}", words.join(" "))), "{text}");
+        }
+        Ok(())
+    })
+    .await?;
     eventually("the old store to be silent", TIMEOUT, async || done(&url, &words)).await?;
+    eventually("the check to end", TIMEOUT, async || {
+        let (_, text) = pd_ctl(&url, &["status", "--all"])?;
+        ensure!(!text.contains("REPLACEMENT_BLOCKED"), "{text}");
+        Ok(())
+    })
+    .await?;
     if !cluster.store(0).process().is_running() {
         cluster.store(0).start()?;
     }

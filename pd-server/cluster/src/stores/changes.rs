@@ -303,9 +303,19 @@ impl StoreChanges {
 impl Cluster {
     /// Registers a store. Returns once the record is durable.
     pub async fn put_store(&self, store: metapb::Store, author: Author) -> Result<(), CallError> {
+        let has_rules = self.replicated_config.now().replication.enable_placement_rules.0;
+        if !has_rules && labels::is_tiflash(&store.labels) {
+            return Err(StoreRefusal::RulesDisabled(store.id).into());
+        }
+
         let strict = self.strict_labels();
         let announced = store.clone();
-        self.submit_change(author, |by| StoreChange::Put { store, strict, by }).await?;
+        let result = self.submit_change(author, |by| StoreChange::Put { store, strict, by }).await;
+        if let Err(CallError::Store(StoreRefusal::Duplicate { id, .. })) = &result {
+            self.note_rejected_replacement(*id);
+        }
+        result?;
+
         self.reach().announced(&announced);
         self.notify(self.reach().report([announced.id].into())).await;
         Ok(())

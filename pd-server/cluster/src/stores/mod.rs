@@ -13,6 +13,7 @@ pub(crate) mod node_states;
 pub(crate) mod published;
 pub(crate) mod reachability;
 pub(crate) mod refusal;
+mod replacements;
 pub(crate) mod scores;
 pub(crate) mod selector;
 pub(crate) mod stop_check;

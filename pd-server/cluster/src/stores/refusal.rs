@@ -37,6 +37,11 @@ pub enum StoreRefusal {
         holder: String,
         id: u64,
     },
+    #[error(
+        "placement rules is disabled, so TiFlash store {0} could get no replicas; run \
+         `pd-ctl config placement-rules enable` and start it again"
+    )]
+    RulesDisabled(u64),
     /// The removal cannot be cancelled, because it is complete.
     #[error("[PD:core:ErrStoreRemoved]store {0} has been removed")]
     Removed(u64),

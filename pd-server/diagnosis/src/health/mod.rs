@@ -24,6 +24,7 @@ mod parts;
 mod pauses;
 mod quota;
 mod reason;
+mod replacements;
 mod resolved_ts;
 mod rule_list;
 mod schedule_denied;
@@ -385,12 +386,19 @@ impl HealthMonitor {
             };
             let (input, facts, serving, part) = cluster.plan(question).await.ok()?;
             let connected = input.stores.iter().filter(|it| it.status.health.sends_heartbeats());
-            let resolved = cluster.min_resolved(connected.map(|it| it.store.0).collect()).await.ok()?;
+            let connected: Vec<u64> = connected.map(|it| it.store.0).collect();
+            let mut blocking_replacement = cluster.stores_blocking_replacement();
+            blocking_replacement.retain(|store| !connected.contains(store));
+            let resolved = cluster.min_resolved(connected).await.ok()?;
             Some((
                 input,
                 facts,
                 serving,
-                ClusterPart { resolved: resolved.by_store.into_iter().collect(), ..part },
+                ClusterPart {
+                    resolved: resolved.by_store.into_iter().collect(),
+                    blocking_replacement,
+                    ..part
+                },
             ))
         };
         let input = tokio::select! {

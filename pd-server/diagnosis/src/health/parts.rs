@@ -32,6 +32,8 @@ pub struct ClusterPart {
     pub without_tombstone: Vec<FailedTombstone>,
     /// Stores that cannot be reached at their addresses.
     pub unreached: Vec<UnreachedStore>,
+    /// Silent stores at whose addresses PD has rejected a new store.
+    pub blocking_replacement: Vec<u64>,
     pub partition: scheduler::Partition,
     /// The IDs of label rules that keep Regions where they are.
     pub schedule_denied: Vec<String>,

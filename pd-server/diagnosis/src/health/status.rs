@@ -14,8 +14,8 @@ use super::constructors::{bare, is_plain, of_members, single};
 use super::parts::{ClusterPart, MemberPart};
 use super::{
     availability, broken_links, dr_auto_sync, failed_tombstones, filling_stores, findings, garbage,
-    headlines, installation, maintenance, mutes, resolved_ts, schedule_denied, security, switch,
-    unreached_stores,
+    headlines, installation, maintenance, mutes, replacements, resolved_ts, schedule_denied, security,
+    switch, unreached_stores,
 };
 
 #[cfg(test)]
@@ -64,6 +64,8 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(findings::checks(cluster).map(exact));
         found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
         found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
+        let replacement = replacements::check(&cluster.blocking_replacement, &found);
+        found.extend(replacement);
         found.extend(broken_links::checks(&cluster.partition, member.as_of_ms));
         found.extend(filling_stores::check(&cluster.filling));
         found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));

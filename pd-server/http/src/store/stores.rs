@@ -280,6 +280,7 @@ pub fn rejected(error: &CallError) -> Response<Body> {
             | StoreRefusal::LabelMissing(_)
             | StoreRefusal::LabelUnknown(_)
             | StoreRefusal::NoId(_)
+            | StoreRefusal::RulesDisabled(_)
             | StoreRefusal::Version { .. }
             | StoreRefusal::Incompatible { .. }
             | StoreRefusal::Duplicate { .. } => StatusCode::BAD_REQUEST,

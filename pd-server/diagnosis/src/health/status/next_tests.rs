@@ -67,7 +67,7 @@ fn is_unknown(word: &str) -> bool {
 }
 
 /// Health statuses that together have all codes.
-fn statuses() -> [Health; 15] {
+fn statuses() -> [Health; 16] {
     let address = "10.0.0.1:2379".to_owned();
     let cluster = ClusterPart {
         health: ClusterHealth { learning: true, findings: findings(), ..ClusterHealth::default() },
@@ -162,6 +162,7 @@ fn statuses() -> [Health; 15] {
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
     let follower = MemberPart { leading: false, serves: false, ..leader() };
     let without_leader = MemberPart { leader: None, ..follower.clone() };
+    let replaced = ClusterPart { blocking_replacement: vec![4], ..whole() };
     let is_silent = |it: &Finding| it.kind == FindingKind::StoreSilent(StoreProblem::Disconnected);
     let silent = findings().into_iter().filter(is_silent).collect();
     let stopped =
@@ -188,6 +189,7 @@ fn statuses() -> [Health; 15] {
         health_status(Some(&stopped), &held(99)),
         health_status(Some(&cluster), &one_of_two),
         health_status(Some(&recovering), &leader()),
+        health_status(Some(&replaced), &leader()),
         health_status(None, &alone),
         health_status(None, &retired),
         health_status(None, &blocked),

@@ -18,7 +18,7 @@ use crate::refusal::{Refusal, RefusalKind};
 
 /// Every move has pending and leftover peers for a while, and crowded Regions are moved apart. They are
 /// reported only after this time in ms.
-const STAYS_MS: u64 = 10 * 60 * 1000;
+pub(super) const STAYS_MS: u64 = 10 * 60 * 1000;
 /// The parts of a split Region report one after another, so a hole is reported only after this time in ms.
 const HOLE_STAYS_MS: u64 = 10_000;
 /// A rolling restart stops a store soon after evicting its leaders, so an eviction that lasts this long, in

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::sums::{PageSum, Totals};
 use super::{Survey, rule_names};
 use crate::index::{PageNo, RegionBatch, RegionCursor, StoreSlot};
-use crate::model::{RegionId, StoreId};
+use crate::model::{RegionId, StoreId, Time};
 use crate::placement::ProblemKinds;
 
 /// The requested map.
@@ -30,7 +30,7 @@ pub enum By {
     Keys,
 }
 
-/// Number of Regions by problem. A Region can count in several fields.
+/// Number of Regions by problem. A Region can count in several fields. An ordinary move is no problem.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CellTrouble {
     /// Regions that lost the majority of their voters. They can be neither read nor written.
@@ -137,8 +137,8 @@ impl Survey {
             let opened =
                 all_open || is_edge || is_last || (open_unhealthy && sum.is_none_or(PageSum::has_problems));
             match sum {
-                Some(sum) if !opened => items.push(whole(batch, sum, ops)),
-                sum => push_entries(batch, sum, ops, &mut items),
+                Some(sum) if !opened => items.push(whole(batch, sum, ops, self.input.at)),
+                sum => push_entries(batch, sum, ops, self.input.at, &mut items),
             }
         }
         let end = match items.last() {
@@ -201,6 +201,7 @@ fn push_entries(
     batch: &RegionBatch<'_>,
     sum: Option<&PageSum>,
     operators: &[RegionId],
+    now: Time,
     items: &mut Vec<Item>,
 ) {
     for (start, entry) in batch.start_keys().zip(batch.entries()) {
@@ -210,7 +211,9 @@ fn push_entries(
             item.totals = region.counters(Totals::of);
             item.leaders.extend(region.leader_slot().map(|slot| (slot, 1)));
             item.operators = u64::from(operators.contains(&region.id()));
-            if let Some((_, problem)) = sum.and_then(|sum| sum.problems.at(region.position())) {
+            if let Some((_, problem)) = sum.and_then(|sum| sum.problems.at(region.position()))
+                && !problem.may_be_move(now)
+            {
                 item.trouble.add(problem.kinds, 1, Some(region.id()));
             }
         } else {
@@ -221,14 +224,14 @@ fn push_entries(
 }
 
 /// One item for the whole page.
-fn whole(batch: &RegionBatch<'_>, sum: &PageSum, operators: &[RegionId]) -> Item {
+fn whole(batch: &RegionBatch<'_>, sum: &PageSum, operators: &[RegionId], now: Time) -> Item {
     let mut trouble = CellTrouble { holes: u64::from(sum.holes), ..CellTrouble::default() };
-    for alike in sum.problems.alike() {
+    for alike in sum.problems.alike().filter(|alike| !alike.problem.may_be_move(now)) {
         trouble.add(alike.problem.kinds, alike.count, None);
     }
     // `min_by_key` returns the first of several equal items.
-    let worst =
-        sum.problems.regions().min_by_key(|(_, problem)| !problem.kinds.has(ProblemKinds::UNAVAILABLE));
+    let troubled = sum.problems.regions().filter(|(_, problem)| !problem.may_be_move(now));
+    let worst = troubled.min_by_key(|(_, problem)| !problem.kinds.has(ProblemKinds::UNAVAILABLE));
     trouble.example = worst.map(|(region, _)| region.region);
     Item {
         start: batch.page_start(),

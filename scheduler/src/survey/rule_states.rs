@@ -23,18 +23,26 @@ pub struct RuleState {
 }
 
 impl Survey {
-    /// The rules that are not met, by group and ID.
+    /// The rules that are not met, by group and ID. As in the health status, a move counts only once it is
+    /// stuck.
     #[must_use]
     pub fn unmet_rules(&self) -> BTreeMap<(String, String), RuleState> {
         let placement = &self.input.placement;
         let mut unmet: BTreeMap<(&str, &str), RuleState> = BTreeMap::new();
-        let unhealthy = self.pages.iter().flat_map(|page| page.problems.regions());
-        let short: BTreeSet<RegionId> = unhealthy
-            .filter(|(_, problem)| problem.worst.is_some_and(|worst| worst <= RegionProblem::Short))
-            .map(|(region, _)| region.region)
-            .collect();
+        let (mut short, mut stuck) = (BTreeSet::new(), BTreeSet::new());
+        for (region, problem) in self.pages.iter().flat_map(|page| page.problems.regions()) {
+            if problem.worst.is_some_and(|worst| worst <= RegionProblem::Short) {
+                short.insert(region.region);
+            } else if problem.worst.is_some() && !problem.may_be_move(self.input.at) {
+                stuck.insert(region.region);
+            }
+        }
+
         self.reader.for_each_region(|region| {
-            let is_placed = region.follows_rules(placement);
+            let is_placed = match stuck.contains(&region.id()) {
+                true => placement.is_followed_by(&region),
+                false => placement.is_followed_apart_from_moves(&region),
+            };
             if is_placed && !short.contains(&region.id()) {
                 return;
             }

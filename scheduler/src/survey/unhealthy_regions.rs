@@ -1,6 +1,7 @@
 //! The Regions of one page that have a problem. Common data is stored once per group. Even if the whole
 //! cluster is lost, this takes only a few bytes per Region.
 
+use super::checks::STAYS_MS;
 use super::classify::{Classified, RegionProblem};
 use super::finding::RegionCause;
 use crate::model::{RegionId, StoreId, Time};
@@ -174,6 +175,13 @@ impl UnhealthyRegions {
 }
 
 impl ProblemDetails {
+    /// True for a pending or spare peer that is still young enough to be part of an ordinary move.
+    pub fn may_be_move(&self, now: Time) -> bool {
+        matches!(self.worst, Some(RegionProblem::Pending | RegionProblem::Leftover))
+            && self.cause.is_none()
+            && now.ms_since(self.since) < STAYS_MS
+    }
+
     /// A problem that is seen for the first time.
     pub fn new(classified: &Classified, now: Time) -> ProblemDetails {
         ProblemDetails {

@@ -1,9 +1,11 @@
 //! The balance of sizes and leaders. Once a cluster is balanced, no more operators start.
 
+use std::cell::RefCell;
+
 use crate::simulated::SimCluster;
 use scheduler::{
     CheckerName, Config, Input, Measure, OperatorChange, OperatorKind, Rate, RegionId, SchedulerName,
-    StoreId, StoreLimit,
+    StoreId, StoreLimit, Survey,
 };
 
 /// A configuration without store limits, so that they do not slow down the balance.
@@ -25,6 +27,12 @@ fn stays_quiet(cluster: &mut SimCluster) {
     let before = cluster.operators_created();
     cluster.run(60_000);
     assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
+}
+
+fn raises_no_alarm(cluster: &SimCluster, survey: &mut Survey) {
+    survey.refresh(cluster.planner.survey_input(cluster.now));
+    let (findings, unmet) = (survey.health().findings, survey.unmet_rules());
+    assert!(findings.is_empty() && unmet.is_empty(), "at {:?}: {findings:?} {unmet:?}", cluster.now);
 }
 
 /// Checks the expected gain of each operator. Returns how many operators moved replicas, and how many only
@@ -65,7 +73,13 @@ fn a_new_store_gets_its_share() {
     cluster.add_regions(&placements);
     cluster.run(5_000);
     cluster.add_store(4);
-    cluster.run_until(120_000, "balanced", balanced);
+    let survey = RefCell::new(Survey::new(cluster.planner.reader()));
+    cluster.run_until(120_000, "balanced", |cluster| {
+        if cluster.planner.operators().next().is_some() {
+            raises_no_alarm(cluster, &mut survey.borrow_mut());
+        }
+        balanced(cluster)
+    });
     assert!(cluster.sizes_mib()[&StoreId(4)] >= 880, "{:?}", cluster.sizes_mib());
     // 60 Regions of 20 MiB are on 3 stores. At most a quarter of the 180 replicas moves, which is 45.
     assert!(cluster.moved_bytes <= 46 * (20 << 20), "{} bytes moved", cluster.moved_bytes);

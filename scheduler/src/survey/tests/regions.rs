@@ -146,3 +146,26 @@ fn a_follower_behind_for_a_moment_beside_a_lost_one_is_no_risk() {
         ]
     );
 }
+
+#[test]
+fn a_move_is_no_problem_for_the_rules_or_on_the_map_until_it_is_stuck() {
+    use crate::model::PeerRole::{DemotingVoter, IncomingVoter, Learner, Voter};
+
+    for (old, new) in [(Voter, Learner), (DemotingVoter, IncomingVoter), (Voter, Voter), (Learner, Voter)] {
+        let mut scene = Scene::new(4, 1);
+        scene.reports = vec![report(1, "", "", (6, 5), &[1, 2, 3, 4])];
+        let peers = &mut scene.reports[0].meta.peers;
+        (peers[2].role, peers[3].role) = (old, new);
+        scene.beat_regions();
+        for (seconds, problems) in [(0, 0), (600, 1)] {
+            scene.pass(seconds);
+            scene.beat_regions();
+            let is_leftover = |it: &&Finding| it.kind == FindingKind::Region(RegionProblem::Leftover);
+            let findings = scene.health().findings.iter().filter(is_leftover).count();
+            let map = scene.survey.key_map(&super::map::request(4));
+            let on_map = map.cells.iter().filter(|cell| cell.trouble.is_some()).count();
+            let found = [findings, scene.survey.unmet_rules().len(), on_map];
+            assert_eq!(found, [problems; 3], "{old:?} and {new:?} after {seconds} s");
+        }
+    }
+}

@@ -108,7 +108,8 @@ pub struct Check {
     pub severity: Severity,
     /// Number of affected Regions, stores or members, depending on the code.
     pub count: u64,
-    /// Size of the affected Regions in bytes, as their leaders estimate it. Null if the size does not matter.
+    /// Size of the affected Regions in bytes, as their leaders estimate it, but at least 1 MiB each. Null
+    /// if the size does not matter.
     pub bytes: Option<u64>,
     /// Start of the problem, in ms since 1970. Null if this member does not know it.
     pub since_ms: Option<u64>,

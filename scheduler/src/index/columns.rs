@@ -100,6 +100,11 @@ impl Counters {
         self.size_kib.load(Relaxed)
     }
 
+    /// The size with which the Region counts in the size of a store.
+    pub fn weight_kib(&self) -> u32 {
+        u32::try_from(super::weight(self.size_kib())).unwrap_or(u32::MAX)
+    }
+
     pub fn keys(&self) -> u64 {
         self.keys.load()
     }

@@ -342,9 +342,7 @@ fn count_store(finding: &mut Finding, store: StoreId, since: Option<Time>) {
         (Some(a), Some(b)) => Some(a.min(b)),
         (known, new) => known.or(new),
     };
-    if finding.subjects.len() < SUBJECTS_MAX {
-        finding.subjects.push(FindingSubject::Store(store));
-    }
+    finding.subjects.push(FindingSubject::Store(store));
 }
 
 /// Stores without heartbeats, unless a finding about Regions already names them.
@@ -365,7 +363,7 @@ fn evicted_leaders(survey: &Survey) -> Option<Finding> {
         count: stores.len() as u64,
         since: survey.first_seen.of(What::LeadersEvicted),
         reason: Some(Refusal::LeadersEvicted(*first)),
-        subjects: stores.iter().take(SUBJECTS_MAX).copied().map(FindingSubject::Store).collect(),
+        subjects: stores.iter().copied().map(FindingSubject::Store).collect(),
         ..Finding::of(FindingKind::LeadersEvicted)
     })
 }
@@ -473,7 +471,7 @@ fn blocked_drains(survey: &Survey) -> impl Iterator<Item = Finding> + use<> {
         regions.extend(&stop.regions);
     }
     kinds.into_values().map(|(mut finding, regions)| {
-        let room = SUBJECTS_MAX - finding.subjects.len();
+        let room = SUBJECTS_MAX.saturating_sub(finding.subjects.len());
         finding.subjects.extend(regions.into_iter().take(room).map(FindingSubject::Region));
         finding
     })

@@ -11,7 +11,7 @@ use crate::refusal::Refusal;
 
 /// The placement rule whose number of replicas is `max-replicas`.
 const DEFAULT_RULE: &str = "pd/default";
-/// At most this many subjects are listed in a finding.
+/// At most this many Regions are listed in a finding.
 pub const SUBJECTS_MAX: usize = 50;
 
 /// The single cause of a Region's problem.
@@ -54,11 +54,11 @@ pub struct Finding {
     pub reason: Option<Refusal>,
     /// Number of Regions, stores or holes.
     pub count: u64,
-    /// Total size of the Regions. None if the finding is not about Regions.
+    /// Total size of the Regions, counted as in the size of a store. None if the finding is not about Regions.
     pub bytes: Option<u64>,
     /// Start of the problem.
     pub since: Option<Time>,
-    /// Some of the subjects, at most `SUBJECTS_MAX`. Regions are in key order.
+    /// All stores that it is about, or at most `SUBJECTS_MAX` Regions in key order.
     pub subjects: Vec<FindingSubject>,
 }
 

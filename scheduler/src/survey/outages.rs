@@ -67,7 +67,7 @@ pub(super) fn of_stores(input: &SurveyInput, outage: &Outage) -> Finding {
     Finding {
         count: outage.stores.len() as u64,
         since: stores.map(|store| store.status.silent_since).min(),
-        subjects: outage.stores.iter().take(SUBJECTS_MAX).copied().map(FindingSubject::Store).collect(),
+        subjects: outage.stores.iter().copied().map(FindingSubject::Store).collect(),
         outage: Some(outage.clone()),
         ..Finding::of(FindingKind::StoreSilent(outage.problem))
     }

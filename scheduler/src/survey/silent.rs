@@ -55,7 +55,7 @@ impl Silent {
         let mut silent = Silent { since: now, seen, ..Silent::default() };
         for region in batch.regions() {
             let Some((last_heartbeat, kib)) =
-                region.counters(|it| Some((it.last_heartbeat(), it.size_kib())))
+                region.counters(|it| Some((it.last_heartbeat(), it.weight_kib())))
             else {
                 continue;
             };

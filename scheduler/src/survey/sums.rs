@@ -138,7 +138,12 @@ impl<'a> PageChecker<'a> {
                 }
                 None => self.undated.push(self.problems.len()),
             }
-            self.problems.push(region.id(), region.position(), region.counters(Counters::size_kib), problem);
+            self.problems.push(
+                region.id(),
+                region.position(),
+                region.counters(Counters::weight_kib),
+                problem,
+            );
         }
         let mut sum = PageSum {
             version: batch.page_version(),

@@ -155,8 +155,6 @@ fn stores(finding: &Finding) -> String {
     match named.as_slice() {
         [] | [_] => format!("store {}", named.concat()),
         [some @ .., last] if named.len() <= NAMED_MAX => format!("stores {} and {last}", some.join(", ")),
-        // A finding that counts stores may count more than it lists.
-        _ if finding.counts(&finding.subjects[0]) => count(finding.count, "store"),
         _ => count(named.len() as u64, "store"),
     }
 }

@@ -5,7 +5,7 @@ use api::{Check, CheckCause, Code, Subject};
 use scheduler::{Finding, FindingKind, FindingSubject, Outage, RECORD_MS_MAX, RegionCause, StoreProblem};
 
 use super::causes;
-use super::constructors::bare;
+use super::constructors::{SUBJECTS_MAX, bare};
 use super::describe::{Description, describe};
 use super::parts::ClusterPart;
 use super::reason::{RESUME_SCHEDULING, during_recovery, remedies};
@@ -30,7 +30,8 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
         false => (summary, next),
     };
     let since_ms = finding.since.map(|since| part.wall_ms(since));
-    let listed = finding.subjects.iter().filter(|subject| finding.counts(subject)).count() as u64;
+    let subjects = || finding.subjects.iter().take(SUBJECTS_MAX);
+    let listed = subjects().filter(|subject| finding.counts(subject)).count() as u64;
     let usual = bare(code, summary);
     Check {
         headline: causes::headline(finding, part).unwrap_or_else(|| usual.headline.clone()),
@@ -43,7 +44,7 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
         location: finding.outage.as_ref().and_then(Outage::selector),
         oldest_ms: since_ms.map(|since| part.wall_ms_at.saturating_sub(since)),
         cause: cause(finding),
-        subjects: finding.subjects.iter().map(subject).collect(),
+        subjects: subjects().map(subject).collect(),
         more: if listed == 0 { 0 } else { finding.count.saturating_sub(listed) },
         next,
         ..usual
@@ -326,7 +327,8 @@ mod tests {
             count,
             ..finding(FindingKind::LowSpace { used_per_mille: 915, limit_per_mille: 800 })
         };
-        let check = checked(full(50, 300));
+        let check = checked(full(300, 300));
+        assert_eq!((check.stores.len(), check.subjects.len()), (300, 50), "the headline counts the stores");
         let reported = "300 stores are too full for new replicas: the fullest disk is 91.5 % full, and the limit is 80 %";
         assert_eq!((check.summary.as_str(), check.count, check.more), (reported, 300, 250));
         let reported = "stores 1, 2 and 3 are too full";

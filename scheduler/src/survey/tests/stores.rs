@@ -143,7 +143,7 @@ fn many_stores_with_one_problem_are_one_finding() {
     }
     let full = scene.only();
     assert!(matches!(full.kind, FindingKind::LowSpace { .. }));
-    assert_eq!((full.count, full.subjects.len()), (60, 50));
+    assert_eq!((full.count, full.subjects.len()), (60, 60));
     scene.pass(30);
     let silent = scene.only();
     assert_eq!(silent.kind, FindingKind::StoreSilent(StoreProblem::Disconnected));
@@ -329,4 +329,15 @@ fn the_full_cache_of_a_compute_node_is_no_problem() {
             assert_eq!(findings.len(), usize::from(is_reported), "{engine}: {findings:?}");
         }
     }
+}
+
+#[test]
+fn a_finding_and_its_store_agree_on_the_size_of_small_regions() {
+    let mut scene = Scene::new(4, 5);
+    scene.reports.iter_mut().for_each(|report| report.size_bytes = 80 << 10);
+    scene.beat_regions();
+    scene.stores.retain(|store| *store != 2);
+    scene.pass(30);
+    let stores = scene.planner.survey_input(scene.now).stores;
+    assert_eq!((scene.only().bytes, stores[1].bytes), (Some(5 << 20), 5 << 20));
 }

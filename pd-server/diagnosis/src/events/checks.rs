@@ -9,6 +9,8 @@ use input::number_text::{count, duration};
 use pd_cluster::store_names;
 use serde::{Deserialize, Serialize};
 
+use super::WAVE_MS;
+
 /// These describe the leader, which has its own events.
 const IGNORED: [Code; 4] = [Code::NoLeader, Code::NoTimestamps, Code::Learning, Code::OneMembersView];
 /// For this long, a new leader can mistake a lost majority for a missing replica.
@@ -51,9 +53,13 @@ impl OpenChecks {
                 let all = self.0.iter().chain(begun.iter().map(|(open, _)| open));
                 all.filter(covers).any(|open| open.subjects.contains(subject))
             };
-            let new: BTreeSet<_> = subjects(check).into_iter().filter(|subject| !is_known(subject)).collect();
+            let mut new: BTreeSet<_> =
+                subjects(check).into_iter().filter(|subject| !is_known(subject)).collect();
             if new.is_empty() {
                 continue;
+            }
+            if check.location.is_some() {
+                new.extend(self.take_earlier_waves(check, health.as_of_ms));
             }
             let is_alike =
                 |open: &Open| open.code == check.code && open.headline.as_deref() == Some(check.title());
@@ -71,6 +77,18 @@ impl OpenChecks {
             self.0.push(open);
         }
         events
+    }
+
+    /// The stores of a zone fall silent one after another. This removes the problems of those that were
+    /// slightly earlier and returns their subjects, so that one event covers the whole outage.
+    fn take_earlier_waves(&mut self, check: &Check, now_ms: u64) -> BTreeSet<Option<Subject>> {
+        let all = subjects(check);
+        let is_wave = |open: &mut Open| {
+            open.code == check.code
+                && open.subjects.is_subset(&all)
+                && now_ms.saturating_sub(open.since_ms) <= WAVE_MS
+        };
+        self.0.extract_if(.., is_wave).flat_map(|open| open.subjects).collect()
     }
 
     fn ended(&mut self, health: &Health, term_age: Duration) -> Vec<Event> {
@@ -234,5 +252,35 @@ mod tests {
         assert_eq!(texts(&mut open, &[lost, learning], Duration::from_secs(30)), [""; 0]);
         assert_eq!(texts(&mut open, &[], SETTLED), ["ended after 1 m: [1, 2]"]);
         assert_eq!(texts(&mut open, &[], 7 * SETTLED), ["ended after 1 m: []"]);
+    }
+
+    #[test]
+    fn a_zone_that_fails_and_returns_in_waves_is_listed_as_one_outage() {
+        let short = |stores: &[u64], headline: &str| Check {
+            headline: headline.into(),
+            location: (stores.len() > 1).then(|| "zone=z1".into()),
+            ..check(Code::RegionShort, stores)
+        };
+        let (mut open, mut listed) = (OpenChecks::default(), std::collections::VecDeque::new());
+        for (as_of_ms, checks) in [
+            (20_000, vec![short(&[1], "Store 1 is down"), short(&[9], "Store 9 is down")]),
+            (25_000, vec![short(&[1, 2], "2 stores in zone z1 are down"), short(&[9], "Store 9 is down")]),
+            (30_000, vec![short(&[1, 2, 3], "Zone z1 is down"), short(&[9], "Store 9 is down")]),
+            (600_000, vec![short(&[2, 3], "2 stores in zone z1 are down"), short(&[9], "Store 9 is down")]),
+            (605_000, vec![short(&[9], "Store 9 is down")]),
+        ] {
+            let health = Health { by_leader: true, as_of_ms, checks, ..Health::default() };
+            for event in open.compare(&health, SETTLED) {
+                super::super::push_joined(&mut listed, Event { at_ms: as_of_ms, ..event });
+            }
+        }
+        let line =
+            |it: &Event| format!("{} {} {:?}", it.kind.word(), it.headline.as_ref().unwrap(), it.stores);
+        let expected = [
+            "began Store 9 is down [9]",
+            "began Zone z1 is down [1, 2, 3]",
+            "ended Zone z1 is down [1, 2, 3]",
+        ];
+        assert_eq!(Vec::from_iter(listed.iter().map(line)), expected);
     }
 }

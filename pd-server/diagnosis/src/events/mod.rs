@@ -9,7 +9,7 @@ mod records;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use api::Event;
+use api::{Event, EventKind};
 use bytes::Bytes;
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, Kv, KvError};
@@ -17,6 +17,8 @@ use pd_kv::state::{KeyRange, Kv, KvError};
 pub use self::recorder::record;
 
 const KEPT_MS: u64 = 30 * 86_400_000;
+/// Stores that fail or return together are noticed within this time of each other.
+const WAVE_MS: u64 = 90_000;
 
 fn key(keys: &Keys, at_ms: u64) -> Bytes {
     keys.health(&format!("events/{at_ms:020}"))
@@ -38,22 +40,22 @@ pub struct EventQuery {
 pub async fn list(kv: &Kv, keys: &Keys, query: EventQuery) -> Result<(Vec<Event>, bool), KvError> {
     let range = KeyRange::between(key(keys, query.since_ms), key(keys, query.until_ms.max(query.since_ms)));
     let matches = move |event: &Event| {
-        (query.with_operators || event.kind != api::EventKind::Operators)
+        (query.with_operators || event.kind != EventKind::Operators)
             && (query.stores.is_empty() || event.stores.iter().any(|store| query.stores.contains(store)))
     };
     kv.off_thread(move |kv| {
-        let (mut others, mut operators, mut found) = (VecDeque::new(), VecDeque::new(), 0);
+        let (mut others, mut operators, mut has_more) = (VecDeque::new(), VecDeque::new(), false);
         kv.visit(&range, kv.revision(), |record| {
             for event in
                 serde_json::from_slice::<Vec<Event>>(&record.value).into_iter().flatten().filter(&matches)
             {
-                found += 1;
-                if event.kind == api::EventKind::Operators {
+                if event.kind == EventKind::Operators {
                     operators.push_back(event);
                 } else {
-                    others.push_back(event);
+                    push_joined(&mut others, event);
                 }
-                if found > query.limit {
+                if others.len() + operators.len() > query.limit {
+                    has_more = true;
                     operators.pop_front().or_else(|| others.pop_front());
                 }
             }
@@ -61,7 +63,35 @@ pub async fn list(kv: &Kv, keys: &Keys, query: EventQuery) -> Result<(Vec<Event>
         })?;
         let mut events: Vec<Event> = others.into_iter().chain(operators).collect();
         events.sort_by_key(|event| event.at_ms);
-        Ok((events, found > query.limit))
+        Ok((events, has_more))
     })
     .await
+}
+
+/// Appends an event in place of the earlier waves of the same start or end of an outage. The waves are
+/// recorded as they happen, because the first one must not wait for the others.
+fn push_joined(events: &mut VecDeque<Event>, mut event: Event) {
+    let recent = events.iter().rev().take_while(|earlier| earlier.at_ms + WAVE_MS >= event.at_ms);
+    let candidates = if event.code.is_some() && !event.partial { recent.count() } else { 0 };
+    for index in (events.len() - candidates..events.len()).rev() {
+        let earlier = &events[index];
+        if earlier.code != event.code || earlier.stores.is_empty() {
+            continue;
+        }
+        let is_covered = earlier.stores.iter().all(|store| event.stores.contains(store));
+        let is_wave = match (earlier.kind, event.kind) {
+            (EventKind::Began, EventKind::Began) => is_covered,
+            (EventKind::Ended, EventKind::Ended) => {
+                earlier.partial && (&earlier.headline, earlier.since_ms) == (&event.headline, event.since_ms)
+            }
+            // Whatever came before belongs to another outage.
+            _ => break,
+        };
+        if is_wave && let Some(wave) = events.remove(index) {
+            event.stores.extend(wave.stores);
+            event.stores.sort_unstable();
+            event.stores.dedup();
+        }
+    }
+    events.push_back(event);
 }

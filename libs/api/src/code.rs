@@ -180,7 +180,7 @@ codes! {
         "Restart the stores named as the cause. If there are too few stores, add more or lower `max-replicas`. `pd-ctl why region ID` shows whether any store can accept a new replica.";
     NoLeader, "NO_LEADER", Down, "PD has no leader",
         "The PD group has no leader, so it allocates no timestamps or IDs and schedules nothing. Clients keep using their cached routes.",
-        "As soon as the responding member knows no leader.",
+        "After 1 s without a leader, so that a leadership transfer raises no alarm.",
         "Start the members that the message names until a majority is running, and check that they can reach each other's peer URLs. If leaders keep stepping down, check the members' network and disk latency. If a majority is lost for good, [continue from a survivor](recovery.md#continue-from-a-survivor).";
     LeaderCutOff, "LEADER_CUT_OFF", Down, "PD's leader is cut off from its clients",
         "Most stores and clients reach a follower but not the leader, so they get no service. The leader transfers leadership to that follower, unless that one is unfit. A leader that still has some clients does so at most once in 5 minutes. Stores and Regions are not judged meanwhile.",

@@ -76,6 +76,7 @@ async fn the_health_status_follows_what_happens() -> Result<()> {
     cluster.store(0).start()?;
     is_ok_again(follower).await?;
     drop(writers.stop().await?);
+    a_transfer_raises_no_alarm(&urls).await?;
 
     // After the death of the leader there is no leader at first. Then a new leader collects heartbeats
     // (`LEARNING`), and at last it reports only the dead member.
@@ -371,6 +372,23 @@ async fn map_tiles_the_key_space(url: &str) -> Result<()> {
     let counted = json(url, "/pd/api/v1/regions/count").await?["count"].as_u64();
     ensure!(counted.is_some_and(|counted| counted >= regions), "{counted:?} counted, {regions} on the map");
     Ok(())
+}
+
+async fn a_transfer_raises_no_alarm(urls: &[String]) -> Result<()> {
+    let resign = format!("{}/pd/api/v1/leader/resign", urls[0]);
+    let transfer = tokio::spawn(async move { http::expect("POST", &resign, "", 200, "").await.map(drop) });
+    while !transfer.is_finished() {
+        for url in urls {
+            let health = json(url, "/pd/api/v2/health").await?;
+            // On a busy machine, a transfer can take long enough to be a real pause.
+            let is_early = |check: &Value| {
+                check["code"] == "NO_LEADER" && check["oldest_ms"].as_u64().unwrap_or(0) < 500
+            };
+            ensure!(!checks(&health).any(is_early), "{health}");
+        }
+    }
+    transfer.await??;
+    is_ok_again(&urls[0]).await
 }
 
 async fn is_ok_again(url: &str) -> Result<()> {

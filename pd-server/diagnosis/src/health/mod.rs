@@ -54,7 +54,7 @@ use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
 use scheduler::{KeyMap, MapRequest, Planner, RegionId, Survey};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 use work::{Repairs, WorkFacts};
@@ -74,6 +74,10 @@ const REST_MAX: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// A planner that does not respond for this time is reported. A storm of heartbeats ends sooner.
 const STUCK_AFTER: Duration = Duration::from_secs(3);
+/// A leadership transfer takes less than this, so the status waits that long before it reports no leader.
+const TRANSFER_MAX: Duration = Duration::from_secs(1);
+/// How often the status looks for the new leader meanwhile.
+const TRANSFER_POLL: Duration = Duration::from_millis(20);
 /// How often this member checks whether there is a leader.
 const LOOK: Duration = Duration::from_millis(250);
 /// Most key maps in memory. Each is kept for [`FRESH`], and a web page asks for one or two.
@@ -167,9 +171,13 @@ impl HealthMonitor {
     }
 
     /// Computes the health status. The leader includes all that it knows about Regions and stores. Other
-    /// members report only their own view. This takes less than a second, even if the planner or the disk
-    /// hangs.
+    /// members report only their own view. Apart from [`Self::leader_wait`], this takes less than a second,
+    /// even if the planner or the disk hangs.
     pub async fn health(self: &Arc<Self>) -> Health {
+        let deadline = Instant::now() + self.leader_wait();
+        while !self.pd.leadership.has_leader() && Instant::now() < deadline {
+            sleep(TRANSFER_POLL).await;
+        }
         self.health_within(FRESH).await
     }
 
@@ -267,6 +275,12 @@ impl HealthMonitor {
     /// When the group lost its leader, in ms since 1970. `None` while there is one.
     pub fn no_leader_since_ms(&self) -> Option<u64> {
         Some(self.no_leader_since_ms.load(Relaxed)).filter(|since| *since > 0)
+    }
+
+    /// For how long a missing leader may still be due to a leadership transfer.
+    pub fn leader_wait(&self) -> Duration {
+        let missing_ms = self.no_leader_since_ms().map_or(0, |since| now_ms().abs_diff(since));
+        TRANSFER_MAX.saturating_sub(Duration::from_millis(missing_ms))
     }
 
     fn note_leader(&self, has_leader: bool, now_ms: u64) {

@@ -86,7 +86,8 @@ pub fn describe(finding: &Finding) -> Description {
             let summary = if let Some(shortage) = finding.rule_shortage() {
                 shortage.to_string()
             } else {
-                next.extend((in_service > 0).then(|| format!("pd-ctl config set max-replicas {in_service}")));
+                // Only a preview, because fewer replicas would end the alarm at the cost of redundancy.
+                next.extend((in_service > 0).then(|| format!("pd-ctl plan set max-replicas {in_service}")));
                 let stores = count(in_service, "store");
                 format!(
                     "the placement rule requires {needed} replicas, but the cluster has {stores} in service"

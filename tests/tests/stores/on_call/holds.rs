@@ -68,7 +68,7 @@ async fn a_hold_belongs_to_its_holder_and_makes_a_stop_maintenance() -> Result<(
     scene.expect("unhold 1", 1, "until alice's hold of zone=z1 ends").await?;
 
     scene.stores.stop_zone(1);
-    scene.until("status", 0, "stores 1 and 4 are down for maintenance").await?;
+    scene.follow_advice(0, "stores 1 and 4 are down for maintenance").await?;
     scene.until("hold zone=z1 --for 2s", 0, "on hold").await?;
     scene.until("events", 0, "alice's hold of zone=z1 (stores 1 and 4) expired").await?;
     scene.until("status", 1, "too few healthy replicas").await?;

@@ -7,7 +7,7 @@ mod zones;
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use testkit::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually};
 use tests::mock_stores::{self, MockStores};
@@ -65,6 +65,22 @@ impl Scene {
             found
         })
         .await
+    }
+
+    /// Runs every command that the status suggests. Each must say what it is for and succeed, and none may
+    /// hide the problem with this text.
+    async fn follow_advice(&self, code: i32, problem: &str) -> Result<()> {
+        let status = self.until("status --all", code, problem).await?;
+        let steps: Vec<&str> =
+            status.lines().filter_map(|line| line.trim().strip_prefix("next: pd-ctl ")).collect();
+        ensure!(!steps.is_empty(), "{status}");
+        for step in steps {
+            let (command, _) = step.split_once("  # ").with_context(|| format!("no purpose: {step}"))?;
+            self.until(command, 0, "").await?;
+        }
+        // The status may come from a survey that is a second old.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        self.until("status --all", code, problem).await.map(drop)
     }
 
     async fn json(&self, line: &str) -> Result<Value> {

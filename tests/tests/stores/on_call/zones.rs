@@ -22,6 +22,7 @@ async fn a_lost_zone_of_100_stores_is_one_short_entry() -> Result<()> {
     for text in ["] Zone z1 is down\n", "PD starts to replace the replicas in 29 m", "affects all tables"] {
         ensure!(status.contains(text), "{status}");
     }
+    scene.follow_advice(1, "PD starts to replace the replicas").await?;
     scene.until("why store zone=z1", 0, "next: pd-ctl plan lose zone=z1").await?;
     scene.until("why store zone=z1", 0, "stop no other store meanwhile").await?;
     scene.until("why store 4", 0, "events\n").await?;
@@ -51,7 +52,7 @@ async fn a_rule_that_cannot_be_met_is_named_everywhere() -> Result<()> {
         "label_constraints": [{"key": "zone", "op": "in", "values": ["z1", "z2"]}]});
     http::expect("POST", &format!("{url}/pd/api/v1/config/rule"), &rule.to_string(), 200, "pd/orders")
         .await?;
-    scene.until("status", 1, "pd/orders").await?;
+    scene.follow_advice(1, "pd/orders").await?;
     let rules = scene
         .until("rules", 0, "10 regions not placed as required, because placement rule pd/orders")
         .await?;

@@ -40,7 +40,7 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         list.rows
             .iter()
             .find_map(|rule| rule.region)
-            .map(|region| format!("next: pd-ctl why region {region}\n")),
+            .map(|region| api::next_line(&format!("pd-ctl why region {region}")) + "\n"),
     );
     Ok(CommandOutput::listing(session.form, text, json))
 }

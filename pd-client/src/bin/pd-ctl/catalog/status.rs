@@ -215,7 +215,7 @@ mod tests {
         let expected = "degraded  cluster 7, leader pd-1 (term 3), as of 22:13:23 UTC
   1 of 4 stores without a heartbeat in this leader term
   [degraded] Store 4 is down
-      next: pd-ctl why store 4
+      next: pd-ctl why store 4  # explain the state and what PD does
       PD is replacing the replicas
       4000 regions lack a replica because store 4 is down
       REGION_SHORT because of STORE_DOWN store 4, 42 MiB of data, last heartbeat at 22:13:03 UTC (20 s)
@@ -276,7 +276,7 @@ degraded  REGION_SHORT  4,000  20 s  STORE_DOWN store 4  pd-ctl why store 4  400
                     Health { checks, muted: vec![mute.clone(); mutes], ..health(Severity::Ok, check(0, 0)) };
                 let (text, whole) = (text(&health, 0), whole(&health, 0));
                 assert!(rows(&text) <= ROWS && text.ends_with(": pd-ctl status --all\n"), "{text}");
-                assert!(text.contains("] Cause 0\n      next: pd-ctl why store 0\n"), "{text}");
+                assert!(text.contains("] Cause 0\n      next: pd-ctl why store 0  # "), "{text}");
                 let hidden = causes - text.matches("] Cause ").count();
                 assert_eq!(hidden > 0, text.contains(&format!("  {hidden} more problem")), "{text}");
                 assert_eq!(

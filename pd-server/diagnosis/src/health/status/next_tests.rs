@@ -60,6 +60,25 @@ fn generated_examples_give_each_code_a_way_out() {
     assert_eq!(std::fs::read_to_string(path).unwrap(), text, "`make generate` writes it");
 }
 
+#[test]
+fn each_command_says_what_it_is_for_and_none_hides_a_failure() {
+    const PROGRAMS: [&str; 6] = ["pd-ctl ", "pd-server ", "store ", "tiup ", "df ", "select "];
+    const HIDING: [&str; 3] = ["pd-ctl mute ", "pd-ctl hold ", "pd-ctl config set max-replicas "];
+    const RISKY: [&str; 4] = [" delete", " recover ", " --abandon", "config set halt-scheduling"];
+    for check in statuses().into_iter().flat_map(|health| health.checks) {
+        for step in check.next.iter().filter(|step| PROGRAMS.iter().any(|it| step.starts_with(it))) {
+            let line = api::next_line(step);
+            assert!(line.contains("  # "), "`libs/api/src/next_step.rs` lacks the purpose of {step}");
+
+            let hides = HIDING.iter().any(|it| step.starts_with(it));
+            let is_failure = check.severity < Severity::Attention && check.code != Code::HoldExpiring;
+            assert!(!(hides && is_failure), "{step} hides {}", check.code);
+            let is_risky = hides || RISKY.iter().any(|it| step.contains(it));
+            assert!(!is_risky || line.contains("  # only if "), "{line} does not say when it is right");
+        }
+    }
+}
+
 /// True for a placeholder whose value users do not know.
 fn is_unknown(word: &str) -> bool {
     let is_placeholder = word.len() > 1 && word.chars().all(|c| c.is_ascii_uppercase() || c == '_');

@@ -44,7 +44,7 @@ fn examples<'a>(checks: &[&'a Check]) -> Vec<&'a Check> {
 
 fn lines(checks: &[&Check], (next_max, chars_max): (usize, usize), now_ms: u64) -> String {
     let mut lines: Vec<String> = Vec::new();
-    for next in checks.iter().flat_map(|check| &check.next).map(|next| format!("next: {next}")) {
+    for next in checks.iter().flat_map(|check| &check.next).map(|step| api::next_line(step)) {
         if lines.len() < next_max && !lines.contains(&next) {
             lines.push(next);
         }

@@ -44,6 +44,7 @@ tests:
             exp_annotations:
               summary: PD has no leader, so there are no timestamps and no scheduling
               description: Elections take less than a second. Check that a majority of the members runs, and that they reach each other.
+              runbook: docs/health.md#no_leader
       - eval_time: 5m
         alertname: PdMemberMissing
         exp_alerts:
@@ -51,6 +52,7 @@ tests:
             exp_annotations:
               summary: PD a does not respond
               description: Start it again, or replace it (docs/members.md).
+              runbook: docs/health.md#member_unreachable
       - eval_time: 5m
         alertname: PdMajorityAtStake
         exp_alerts:
@@ -58,6 +60,7 @@ tests:
             exp_annotations:
               summary: PD loses its majority if one more member fails
               description: 2 members respond, which is just a majority.
+              runbook: docs/health.md#member_unreachable
       - {eval_time: 5m, alertname: PdMajorityLost, exp_alerts: []}
 
   # One of three members is left. Only the alert for a lost majority fires.
@@ -76,6 +79,7 @@ tests:
             exp_annotations:
               summary: PD has lost its majority and cannot elect a leader
               description: 'Only 1 of the members can be scraped. Start the others with their own data directories, or check their connection to Prometheus.'
+              runbook: docs/health.md#no_leader
 
   # Everything lies just below the limits (65 ms to 128 ms; 33 ms to 64 ms): nothing fires.
   - interval: 15s
@@ -113,6 +117,7 @@ tests:
             exp_annotations:
               summary: PD has no leader, so there are no timestamps and no scheduling
               description: Elections take less than a second. Check that a majority of the members runs, and that they reach each other.
+              runbook: docs/health.md#no_leader
 
   # A slow disk, frequent changes of the leader, a full queue, slow timestamps, a planner that dies, a page that panics.
   - interval: 15s
@@ -163,6 +168,7 @@ tests:
             exp_annotations:
               summary: 'REGION_LAST_REPLICA: data is at risk'
               description: '`pd-ctl status` names the cause. Do not remove the stores that it names.'
+              runbook: docs/health.md#region_last_replica
       - {eval_time: 1m, alertname: PdDown, exp_alerts: []}
       - {eval_time: 4m, alertname: PdDegraded, exp_alerts: []}
       - {eval_time: 10m, alertname: PdBlocked, exp_alerts: []}

@@ -1,5 +1,5 @@
-//! The stable codes of health checks, each with its meaning and remedy. The table in `docs/health.md` is
-//! generated from them.
+//! The stable codes of health checks, each with its meaning and remedy. Their sections in `docs/health.md`
+//! are generated from them.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -474,26 +474,26 @@ mod tests {
         assert_eq!((newer("ONE_MORE", &mut kept), kept.len()), (UNKNOWN, NEWER_MAX));
     }
 
-    /// `make generate` writes the table.
+    /// `make generate` writes the sections. Alerts and the web page link to their headings.
     #[test]
-    fn generated_table_of_codes_is_current() {
-        const HEAD: &str = "| code | severity | problem | reported | what to do |\n|---|---|---|---|---|\n";
+    fn generated_sections_of_codes_are_current() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/health.md");
         let page = std::fs::read_to_string(path).unwrap();
-        let (before, rest) = page.split_once(HEAD).unwrap();
-        let (_, after) = rest.split_once("\n\n").unwrap();
-        let row = |code: &Code| {
+        let (before, _) = page.split_once("\n### ").unwrap();
+        let section = |code: &Code| {
             let severity = code.severity().word();
             let (meaning, threshold, remedy) = (code.meaning(), code.threshold(), code.remedy());
-            format!("| `{code}` | {severity} | {meaning} | {threshold} | {remedy} |\n")
+            format!(
+                "\n### {code}\n\n{meaning}\n\n- **Severity:** `{severity}`\n- **Reported:** {threshold}\n- **What to do:** {remedy}\n"
+            )
         };
-        let rows: String = Code::ALL.iter().map(row).collect();
-        let made = format!("{before}{HEAD}{rows}\n{after}");
+        let sections: String = Code::ALL.iter().map(section).collect();
+        let made = format!("{before}{sections}");
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(path, &made).unwrap();
         }
         let written = std::fs::read_to_string(path).unwrap();
         let differs = made.lines().zip(written.lines()).find(|(made, written)| made != written);
-        assert!(made == written, "docs/health.md has another table, `make generate` writes it: {differs:?}");
+        assert!(made == written, "docs/health.md is outdated, `make generate` writes it: {differs:?}");
     }
 }

@@ -70,6 +70,22 @@ fn every_link_leads_to_a_heading_or_a_file() -> Result<()> {
 }
 
 #[test]
+fn every_alert_links_to_its_remedy() -> Result<()> {
+    let alerts = std::fs::read_to_string(root().join("deploy/prometheus/alerts.yml"))?;
+    for alert in alerts.split("- alert: ").skip(1) {
+        let link = alert.lines().find_map(|line| line.trim().strip_prefix("runbook: "));
+        let link = link.with_context(|| format!("no runbook: {alert}"))?.trim_matches('\'');
+        let (file, heading) = link.split_once('#').with_context(|| format!("no heading: {link}"))?;
+        let headings = headings(&std::fs::read_to_string(root().join(file))?);
+        for code in api::Code::ALL {
+            let heading = heading.replace("{{ $labels.code | toLower }}", &code.word().to_lowercase());
+            ensure!(headings.contains(&heading), "{file} has no heading {heading}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn every_file_and_directory_exists() -> Result<()> {
     for page in pages()? {
         let spans = page.text.lines().flat_map(|line| line.split('`').skip(1).step_by(2));

@@ -79,7 +79,7 @@ fn is_match(pattern: &str, step: &str) -> bool {
         if wanted == ".." {
             return true;
         }
-        if !words.next().is_some_and(|word| wanted == "*" || wanted == word) {
+        if words.next().is_none_or(|word| wanted != "*" && wanted != word) {
             return false;
         }
     }

@@ -376,7 +376,7 @@ async fn map_tiles_the_key_space(url: &str) -> Result<()> {
 
 async fn a_transfer_raises_no_alarm(urls: &[String]) -> Result<()> {
     let resign = format!("{}/pd/api/v1/leader/resign", urls[0]);
-    let transfer = tokio::spawn(async move { http::expect("POST", &resign, "", 200, "").await.map(drop) });
+    let transfer = tokio::spawn(async move { http::expect("POST", &resign, "", 200, "").await });
     while !transfer.is_finished() {
         for url in urls {
             let health = json(url, "/pd/api/v2/health").await?;

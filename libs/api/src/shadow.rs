@@ -27,6 +27,9 @@ pub struct ShadowReport {
     pub obstacles: Vec<String>,
     /// Settings that would have no effect, each as `name = value`.
     pub settings_without_effect: Vec<String>,
+    /// What a switch would not carry over, each with what to do about it.
+    #[serde(default)]
+    pub checklist: Vec<String>,
     /// Regions that have no quorum now. A switch does not change that, so `forecast` does not count them.
     pub without_quorum: u64,
     /// What pd-rs would move afterwards.

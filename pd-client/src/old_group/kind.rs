@@ -46,6 +46,35 @@ pub static KINDS: [Kind; 16] = [
     taken("keys of other programs", &[""]),
 ];
 
+/// The first part of each path that tikv/pd up to [`super::NEWEST_VERSION`] writes below the root of a cluster.
+const KNOWN_PATHS: &str = "affinity_groups alloc_id cluster config dc-location gc keyspaces leader maintenance member raft \
+    region_label replication_mode rule_group rules schedule scheduler_config service_middleware timestamp tso";
+/// The same for records that only older versions have used, and that an upgrade leaves behind.
+const RETIRED_PATHS: &str = "component encryption_keys local-tso-suffix lta lts namespace";
+/// The same for the records of pd-rs, of which a hand-back leaves a few.
+const OWN_PATHS: &str = "health lease member_name recovery removed_member staged switch users";
+/// The same below `resource_group/`.
+const RESOURCE_GROUP_PATHS: &str = "controller keyspace settings states";
+
+/// Whether this record of PD belongs to a feature that pd-rs does not know. Copying it would not keep its effect.
+pub(super) fn is_unknown(cluster_id: u64, record: &KeyValue) -> bool {
+    let is_among = |path: &[u8], names: &str| {
+        let first = path.split(|byte| *byte == b'/').next().unwrap_or_default();
+        names.split(' ').any(|name| name.as_bytes() == first)
+    };
+    // Local TSO has kept a timestamp bound under the name of each data centre.
+    if record.lease != 0 || record.key.ends_with(b"/timestamp") {
+        return false;
+    }
+    if let Some(path) = record.key.strip_prefix(b"resource_group/") {
+        return !is_among(path, RESOURCE_GROUP_PATHS);
+    }
+    let path = record.key.strip_prefix(format!("/pd/{cluster_id}/").as_bytes());
+    path.is_some_and(|path| {
+        ![KNOWN_PATHS, RETIRED_PATHS, OWN_PATHS].iter().any(|names| is_among(path, names))
+    })
+}
+
 const fn taken(name: &'static str, starts: &'static [&'static str]) -> Kind {
     Kind { name, left_out: None, starts }
 }
@@ -74,6 +103,24 @@ impl Kind {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_records_of_pd_can_be_unknown() {
+        let unknown = |key: &'static str| is_unknown(7, &KeyValue { key: key.into(), ..Default::default() });
+        for key in [
+            "/pd/7/raft",
+            "/pd/7/rules/70-71",
+            "/pd/7/dc-1/timestamp",
+            "/pd/7/switch/returned",
+            "/pd/8/new",
+            "/new",
+        ] {
+            assert!(!unknown(key), "{key}");
+        }
+        for key in ["/pd/7/meta_service_groups/a/status", "/pd/7/rules_v2/a", "resource_group/quotas/a"] {
+            assert!(unknown(key), "{key}");
+        }
+    }
 
     #[test]
     fn each_key_has_its_kind() {

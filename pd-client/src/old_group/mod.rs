@@ -6,11 +6,13 @@
 //! no member becomes leader. From then on, the old leader reserves no IDs. Newer versions reserve no
 //! timestamps either, and older ones go on until their lease is over.
 
+mod checklist;
 mod etcd;
 mod hand_back;
 mod kind;
 mod microservices;
 mod permit;
+mod priorities;
 
 use std::future::Future;
 use std::io::ErrorKind;
@@ -42,6 +44,7 @@ use crate::endpoint::Address;
 use crate::retry::says_not_leader;
 use crate::{Error, Result, header};
 
+pub use checklist::{Checklist, settings_obstacle, settings_without_effect};
 pub use etcd::{FOR_TIKV_PD, for_tikv_pd, members_at};
 pub use hand_back::{RETURNED, Recipient, is_for_tikv_pd};
 pub use kind::{KINDS, Kind};
@@ -55,6 +58,9 @@ pub const RECORD_BYTES_MAX: usize = 5 << 18;
 pub const RECORDS_BYTES_MAX: usize = 1 << 30;
 /// Major and minor version of the newest tikv/pd whose records are known.
 pub const NEWEST_VERSION: (u64, u64) = (9, 0);
+
+/// tikv/pd's builds for the next-generation kernel are numbered by year, beginning with this one.
+const FIRST_NEXT_GENERATION: u64 = 26;
 
 const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
 /// tikv/pd's data keys, sealed with its master key. They decrypt the Regions in the files of its members.
@@ -286,17 +292,27 @@ impl OldGroup {
         if !records.iter().any(is_own) {
             return Some("its etcd does not have the cluster ID that its members name".to_owned());
         }
+        // It would count as a member that is never replaced, and get a vote on the way back.
+        if let Some(Member { member_id, .. }) = self.members.iter().find(|member| member.name.is_empty()) {
+            return Some(format!(
+                "member {member_id} was added but has never started; start it, or run `pd-ctl member delete id {member_id}`"
+            ));
+        }
         // `GetMembers` does not tell the versions.
         for Member { name, member_id, .. } in &self.members {
             let key = self.under(&format!("member/{member_id}/binary_version"));
             let Some(record) = records.iter().find(|record| record.key == key) else { continue };
             let found = String::from_utf8_lossy(&record.value);
-            if version(&found) > NEWEST_VERSION {
-                let (major, minor) = NEWEST_VERSION;
-                return Some(format!(
-                    "member {name} runs version {found}, whose records are not known; at most {major}.{minor} is"
-                ));
+            if let Some(reason) = unsupported(&found) {
+                return Some(format!("member {name} runs version {found}, {reason}"));
             }
+        }
+        if let Some(record) = records.iter().find(|record| kind::is_unknown(self.cluster_id, record)) {
+            return Some(format!(
+                "it has the record {}, which pd-rs does not know and would ignore. If tikv/pd no longer uses it, \
+                 delete it with etcdctl",
+                record.key.escape_ascii()
+            ));
         }
         self.microservice_obstacle(records).await
     }
@@ -498,6 +514,17 @@ fn too_large(what: String) -> Error {
     Error::Malformed { call: "Range", what }
 }
 
+/// Why a tikv/pd of this version cannot be taken over.
+fn unsupported(text: &str) -> Option<String> {
+    let (major, minor) = NEWEST_VERSION;
+    // The first of these builds had the numbers of ordinary releases.
+    if version(text).0 >= FIRST_NEXT_GENERATION || text.contains("nextgen") {
+        return Some("a build for TiDB's next-generation kernel, which pd-rs does not support".to_owned());
+    }
+    (version(text) > NEWEST_VERSION)
+        .then(|| format!("but pd-rs knows tikv/pd's records only up to {major}.{minor}"))
+}
+
 /// Major and minor version. 0.0 if the text is no version, as that of a program that was built by hand.
 fn version(text: &str) -> (u64, u64) {
     let mut numbers = text.trim_start_matches('v').split('.').map_while(|part| part.parse().ok());
@@ -518,6 +545,15 @@ mod tests {
             ("", (0, 0)),
         ] {
             assert_eq!(version(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn next_generation_builds_are_not_called_too_new() {
+        assert_eq!(unsupported("v9.0.0-beta.2"), None);
+        assert!(unsupported("v10.1.0").unwrap().contains("only up to 9.0"));
+        for text in ["v26.3.4", "v8.5.4-nextgen.202510.9"] {
+            assert!(unsupported(text).unwrap().contains("next-generation"), "{text}");
         }
     }
 

@@ -156,7 +156,8 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     ensure!((regions, stores) == (old.regions() as u64, old.stores() as u64), "{report}");
     ensure!(count("goes_along", "keys of other programs") == 251, "{report}");
     ensure!(count("stays_behind", "records with a lease") == 1, "the leader's: {report}");
-    ensure!(report["notes"].to_string().contains("publish-web-page"), "{report}");
+    let notes = report["notes"].to_string();
+    ensure!(notes.contains("standalone") && notes.contains("publish-web-page"), "{report}");
     ensure!(!old.is_fenced(), "the check changes something");
 
     let mut cluster = new_member(Setup::of_a_test(1, 0), &old)?;
@@ -308,6 +309,11 @@ async fn before_the_fence_nothing_changes_and_after_it_one_can_go_back() -> Resu
     let said = refusal(cluster.member(0).process_mut())?;
     ensure!(said.contains("old-pd runs version v10.0.0") && !old.is_fenced(), "{said}");
     old.put(&version, "v8.5.0", 0);
+    let unknown = format!("/pd/{}/new_feature/a", old.cluster_id());
+    old.put(&unknown, "1", 0);
+    let said = refusal(cluster.member(0).process_mut())?;
+    ensure!(said.contains(&unknown) && !old.is_fenced(), "{said}");
+    old.delete(&unknown);
     old.put("/tidb/large", &"x".repeat(5 << 18), 0);
     let said = refusal(cluster.member(0).process_mut())?;
     ensure!(said.contains("/tidb/large has 1310731 bytes") && !old.is_fenced(), "{said}");

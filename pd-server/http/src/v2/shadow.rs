@@ -49,14 +49,16 @@ async fn shadow(
     forecast.unplaced = forecast.unplaced.saturating_sub(std::mem::take(&mut forecast.without_majority));
     let checks = monitor.health().await.checks;
     let without_quorum = checks.iter().filter(|it| it.code == Code::RegionNoQuorum).map(|it| it.count).sum();
-    let unapplied = pd.replicated_config.now().unapplied();
+
+    // Only tikv/pd can tell the settings of its members, which are not among the records.
+    let (unapplied, mut checklist) = (pd.replicated_config.now().unapplied(), shadow.checklist());
+    let of_cluster = unapplied.iter().map(|one| format!("{} = {}", one.name, one.value));
+    checklist.settings_without_effect.retain(|line| unapplied.iter().all(|one| !line.starts_with(one.name)));
     Ok(response::json(&ShadowReport {
         shadow: shadow.state(),
         obstacles: shadow.obstacles(),
-        settings_without_effect: unapplied
-            .iter()
-            .map(|one| format!("{} = {}", one.name, one.value))
-            .collect(),
+        settings_without_effect: of_cluster.chain(checklist.settings_without_effect).collect(),
+        checklist: checklist.tasks,
         without_quorum,
         forecast: to_api(
             &forecast,

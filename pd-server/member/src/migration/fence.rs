@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pd_client::old_group::{Holder, OldGroup, Permit, Timestamps};
+use pd_client::old_group::{Holder, OldGroup, Permit, Timestamps, settings_obstacle};
 use pd_kv::keys::{self, Keys};
 use pd_records::config::{Config, ServerUrl};
 use pd_records::tso::WallClock;
@@ -58,7 +58,7 @@ pub async fn check(url: &ServerUrl, tls: &Tls) -> Result<(), StartError> {
     let failed = |reason: String| StartError::Adopt { url: url.to_string(), reason };
     let old = OldGroup::connect_with_tls(&url.to_string(), tls.clone()).await;
     let old = old.map_err(|error| failed(error.to_string()))?;
-    check_group(&old).await.map_err(failed)
+    check_group(&old, tls).await.map_err(failed)
 }
 
 /// Stops the old group and reads its records. A switch in place has a `permit`.
@@ -82,7 +82,7 @@ pub(crate) async fn adopt(
                 permit.map_or("take it over with an empty --data-dir", |_| super::in_place::ALLOW_AGAIN);
             return Err(failed(format!("it is no longer fenced for this member; {again}")));
         }
-        check_group(&old).await.map_err(failed)?;
+        check_group(&old, tls).await.map_err(failed)?;
         check_clock(&old, taker).await.map_err(failed)?;
         encryption::check(&old, taker.config).await.map_err(failed)?;
         waiting.set("reading the Regions of the old group", std::iter::empty());
@@ -143,13 +143,14 @@ impl From<pd_client::Error> for Interruption {
     }
 }
 
-pub(super) async fn check_group(old: &OldGroup) -> Result<(), String> {
+pub(super) async fn check_group(old: &OldGroup, tls: &Tls) -> Result<(), String> {
     if let Holder::NewGroup(holder) = old.holder().await.map_err(|error| error.to_string())? {
         return Err(has_moved(old, &holder.name, &holder.client_urls));
     }
     let records = old.records().await.map_err(|error| error.to_string())?;
     old.obstacle(&records).await.map_or(Ok(()), Err)?;
-    old.unreachable_leader().await.map_or(Ok(()), Err)
+    old.unreachable_leader().await.map_or(Ok(()), Err)?;
+    settings_obstacle(&old_http::settings(tls, old.url()).await?).map_or(Ok(()), Err)
 }
 
 /// A clock that is behind does no harm, because timestamps continue above the old ones.

@@ -307,7 +307,7 @@ impl Replaced {
                 return Err(self.failed(format!("its permit is outdated; {ALLOW_AGAIN}")));
             }
             match holder {
-                Holder::Elected => match check_group(&old).await {
+                Holder::Elected => match check_group(&old, tls).await {
                     Ok(()) => return Ok(Ok(Found::Old(url))),
                     // The old group may be electing a leader, because the replaced member was the last one.
                     Err(reason) => reasons.push(reason),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use api::ShadowState;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pd_client::old_group::OldGroup;
+use pd_client::old_group::{Checklist, OldGroup, settings_obstacle};
 use pd_kv::keys::Keys;
 use pd_kv::redaction::user_data;
 use pd_kv::wall_clock::now_ms;
@@ -59,6 +59,7 @@ struct Known {
     /// The records as they are in the shadow's own state.
     records: Arc<BTreeMap<Bytes, Bytes>>,
     obstacles: Vec<String>,
+    checklist: Checklist,
     /// By store ID, each with its time in nanoseconds since 1970.
     heartbeats: BTreeMap<u64, (i64, StoreStats)>,
     heartbeats_read: Instant,
@@ -84,6 +85,7 @@ impl Shadow {
             urls: Vec::new(),
             records: Arc::default(),
             obstacles: Vec::new(),
+            checklist: Checklist::default(),
             heartbeats: BTreeMap::new(),
             heartbeats_read: Instant::now(),
             reads: std::array::from_fn(|_| (now_ms(), None)),
@@ -115,6 +117,11 @@ impl Shadow {
     /// Why the cluster cannot be taken over, judged by the records that were read last.
     pub fn obstacles(&self) -> Vec<String> {
         self.known.lock().obstacles.clone()
+    }
+
+    /// What a switch would not carry over, judged by the same records.
+    pub fn checklist(&self) -> Checklist {
+        self.known.lock().checklist.clone()
     }
 
     /// The records that the shadow has written to its own state.
@@ -151,10 +158,13 @@ impl Shadow {
         let (_, old) = self.leader().await?;
         let (records, oversized) = old.records_that_fit().await.map_err(|error| error.to_string())?;
         let oversized = oversized.map(|which| format!("a record is too large: {}", user_data(&which)));
-        let obstacles = old.obstacle(&records).await.into_iter().chain(oversized).collect();
+        let settings = old_http::settings(&self.tls, old.url()).await?;
+        let obstacles = [old.obstacle(&records).await, oversized, settings_obstacle(&settings)];
+        let checklist = old.checklist(&records, &settings).await;
         let mut inheritance = Inheritance::of(records.into_iter())?;
         self.check_id(inheritance.cluster_id)?;
-        self.known.lock().obstacles = obstacles;
+        self.known.lock().obstacles = obstacles.into_iter().flatten().collect();
+        self.known.lock().checklist = checklist;
         let keys = Keys::new(self.cluster_id);
         inheritance.records.remove(&keys.timestamp());
         for (_, record) in inheritance.records.range_mut(keys.stores()..keys.stores_end()) {
@@ -250,6 +260,26 @@ mod tests {
     use scheduler::{Peer, PeerId, RegionId, RegionIndex, RegionMeta, StoreId, Time};
 
     use super::*;
+
+    /// `pd-ctl` cannot use the server's catalog, so the checklist has a list of its own.
+    #[test]
+    fn the_checklist_names_each_ignored_setting_of_the_cluster() {
+        use pd_client::old_group::settings_without_effect;
+        use pd_records::config::{catalog, default_document};
+
+        let defaults = serde_json::json!(default_document());
+        assert_eq!(settings_without_effect(&defaults), Vec::<String>::new());
+        for (section, settings) in defaults.as_object().unwrap() {
+            for key in settings.as_object().into_iter().flat_map(serde_json::Map::keys) {
+                let name = format!("{section}.{key}");
+                let Some(setting) = catalog::named(&name).filter(|it| it.is_replicated) else { continue };
+                let mut changed = defaults.clone();
+                changed[section][key] = "changed".into();
+                let is_ignored = format!("{:?}", setting.effect) == "NotYet";
+                assert_eq!(settings_without_effect(&changed).len(), usize::from(is_ignored), "{name}");
+            }
+        }
+    }
 
     #[test]
     fn a_region_whose_leader_tikv_pd_does_not_know_is_kept() {

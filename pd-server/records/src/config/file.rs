@@ -81,6 +81,11 @@ impl File {
                     Err(reason) => return Err(wrong(&path, reason)),
                 },
                 (None, Toml::Table(inner)) if catalog::is_table(&path) => self.take_table(&path, inner)?,
+                (None, value) if is_tso_index(&path) && value.as_integer() != Some(0) => {
+                    let reason = "pd-rs does not support it, so timestamps could collide with those of another \
+                                  cluster. Keep tikv/pd while you need this setting";
+                    return Err(wrong(&path, reason));
+                }
                 (None, value) => {
                     let table = catalog::nearest_table(&path).filter(|_| value.is_table());
                     let nearest = table.or_else(|| catalog::nearest(&path));
@@ -117,6 +122,25 @@ fn is_about_roles(path: &str, value: &Toml, nearest: Option<&str>) -> bool {
     is_similar || path.split('.').any(|part| matches!(part, "role" | "roles")) || value.get("roles").is_some()
 }
 
+/// With these keys, some builds of tikv/pd share the timestamps among clusters that replicate to each other.
+fn is_tso_index(path: &str) -> bool {
+    ["tso-unique-index", "tso-max-index"].iter().any(|key| key.eq_ignore_ascii_case(path))
+}
+
 fn has_effect(setting: &Setting) -> bool {
     matches!(setting.effect, SettingEffect::AtOnce | SettingEffect::AtStart | SettingEffect::Renamed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_of_the_timestamps_is_rejected_instead_of_ignored() {
+        for key in ["tso-unique-index", "tso-max-index"] {
+            let error = File::parse(&format!("{key} = 2"), "pd.toml").unwrap_err().to_string();
+            assert!(error.contains(key) && error.contains("could collide"), "{error}");
+            assert_eq!(File::parse(&format!("{key} = 0"), "pd.toml").unwrap().mistakes.len(), 1);
+        }
+    }
 }

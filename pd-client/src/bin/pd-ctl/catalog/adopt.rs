@@ -2,7 +2,7 @@
 //! also allow the members of that tikv/pd to be replaced in place.
 
 use http::Method;
-use pd_client::old_group::{Holder, KINDS, Kind, OldGroup};
+use pd_client::old_group::{Holder, KINDS, Kind, OldGroup, settings_obstacle};
 use proto::mvccpb::KeyValue;
 use serde_json::{Value, json};
 
@@ -12,11 +12,7 @@ use crate::command::{Args, Command, Flag, Work};
 use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure};
 use crate::session::Session;
-
-/// Applies to every cluster, because nobody can tell from PD whether a proxy publishes it.
-pub const PAGE_NOTE: &str = "After a switch, a proxy that publishes /dashboard shows only a notice, because TiDB Dashboard and its\n\
-     login are gone. The web page of pd-rs opens directly at a member. To publish it, add a login to the\n\
-     proxy, and run `pd-ctl config set publish-web-page on`.";
+use crate::units::plain;
 
 pub fn command() -> Command {
     Command::new(
@@ -95,13 +91,18 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
             obstacle => obstacle,
         },
     };
-    let obstacle = match obstacle {
+    // A fenced group has no leader that could show its settings, or count its Regions.
+    let settings = get(&http, "/pd/api/v1/config", "the settings").await;
+    let settings =
+        settings.or_else(|failure| if obstacle.is_some() { Ok(Value::Null) } else { Err(failure) })?;
+    let obstacle = match obstacle.or_else(|| settings_obstacle(&settings)) {
         None if args.is_set("allow") => old.obstacle_in_place().await,
         obstacle => obstacle,
     };
-    // A fenced group has no leader that could count them.
-    let count =
-        regions(&http).await.or_else(|failure| if obstacle.is_some() { Ok(0) } else { Err(failure) })?;
+    let regions = get(&http, "/pd/api/v1/regions/count", "the number of Regions").await;
+    let regions =
+        regions.or_else(|failure| if obstacle.is_some() { Ok(Value::Null) } else { Err(failure) })?;
+    let count = regions["count"].as_u64().unwrap_or(0);
     let mut rows = vec![Row { name: "Regions", count, left_out: None }];
     rows.extend(KINDS.iter().map(|kind| {
         let of_kind = records.iter().filter(|record| kind_of(record) == kind);
@@ -111,10 +112,11 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let members = old.members().iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     let warnings = tls.warnings();
     let mut text = text(old.cluster_id(), &members, obstacle.as_deref(), &warnings, &rows);
-    text += &format!("\n{PAGE_NOTE}\n");
+    let checklist = old.checklist(&records, &settings).await;
+    text += &checklist_text(&checklist.tasks, &checklist.settings_without_effect);
     if allows && obstacle.is_none() {
         old.allow_replacement().await.map_err(failed)?;
-        text += "\nThe switch is allowed. Replace the program of one member at a time; the first one takes the cluster over.\n";
+        text += "\nThe switch is allowed. Replace the program of one member at a time, without a pause; the first one takes the cluster over.\n";
     }
     let row = |row: &Row| match row.left_out {
         None => json!({"kind": row.name, "count": row.count}),
@@ -127,7 +129,8 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         "cluster_id": old.cluster_id(),
         "obstacle": obstacle,
         "warnings": warnings,
-        "notes": [PAGE_NOTE.replace('\n', " ")],
+        "notes": checklist.tasks,
+        "settings_without_effect": checklist.settings_without_effect,
         "goes_along": part(true),
         "stays_behind": part(false),
     });
@@ -135,16 +138,27 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     Ok(CommandOutput { code, ..CommandOutput::with_json(text, response.to_string()) })
 }
 
-async fn regions(http: &Http) -> Result<u64, Failure> {
-    let reply = http.send(&Method::GET, "/pd/api/v1/regions/count", None, false).await?;
-    let count = serde_json::from_str::<Value>(&reply.body).ok().and_then(|body| body["count"].as_u64());
-    count.ok_or_else(|| {
+/// Reads a JSON object from the old leader. `what` names it in the error.
+async fn get(http: &Http, path: &str, what: &str) -> Result<Value, Failure> {
+    let reply = http.send(&Method::GET, path, None, false).await?;
+    let body = serde_json::from_str::<Value>(&reply.body).ok();
+    body.filter(|body| reply.status.is_success() && body.is_object()).ok_or_else(|| {
         Failure::refused(
             reply.status,
-            format!("cannot get the number of Regions: [{}] {}\n", reply.status.as_u16(), reply.body.trim()),
+            format!("cannot get {what}: [{}] {}\n", reply.status.as_u16(), reply.body.trim()),
         )
         .advise("the old group needs a leader; `pd-ctl -u URL health` shows which of its members are healthy")
     })
+}
+
+/// The part of the output that `shadow report` has too.
+pub fn checklist_text(tasks: &[String], settings_without_effect: &[String]) -> String {
+    let section = |title: &str, bullet: &str, lines: &[String]| {
+        let lines: String = lines.iter().map(|line| format!("  {bullet}{}\n", plain(line))).collect();
+        if lines.is_empty() { lines } else { format!("\n{title}:\n{lines}") }
+    };
+    let settings = section("These settings would have no effect", "", settings_without_effect);
+    settings + &section("Before you switch", "- ", tasks)
 }
 
 fn text(cluster_id: u64, members: &str, obstacle: Option<&str>, warnings: &[String], rows: &[Row]) -> String {

@@ -3,7 +3,7 @@
 use api::{ForecastCause, ShadowReport};
 use input::number_text::count;
 
-use super::adopt::PAGE_NOTE;
+use super::adopt::checklist_text;
 use super::plan;
 use crate::command::{Args, Command, Work};
 use crate::command_output::CommandOutput;
@@ -44,11 +44,10 @@ fn text(report: &ShadowReport) -> String {
         true => format!("Nothing prevents a switch from {of}.\n"),
         false => format!("A switch from {of} is not possible now:\n{}", list(&obstacles)),
     };
-    text += &match report.settings_without_effect.as_slice() {
-        [] => "\nAll settings of the cluster would keep their effect.\n".to_owned(),
-        settings => format!("\nThese settings would have no effect:\n{}", list(settings)),
-    };
-    text += &format!("\n{PAGE_NOTE}\n");
+    if report.settings_without_effect.is_empty() {
+        text += "\nAll settings of the cluster would keep their effect.\n";
+    }
+    text += &checklist_text(&report.checklist, &report.settings_without_effect);
     if report.without_quorum > 0 {
         let regions = count(report.without_quorum, "region");
         text += &format!("\nThe cluster has {regions} without a quorum, which a switch does not change.\n");

@@ -174,14 +174,16 @@ impl Reads for ClusterService {
 
 /// Asks a member to add the sender of this handshake to the group. Returns all members, including the new
 /// one.
+///
+/// The peer URLs are only in the handshake. A tikv/pd therefore rejects the request, instead of adding a member
+/// that can never start and keeps all others from joining.
 pub(crate) async fn ask_to_join(
     tls: &Tls,
     url: &str,
-    peer_urls: Vec<String>,
     handshake: &[u8],
 ) -> Result<Vec<etcd::Member>, MemberCallError> {
     let mut client = connect(tls, url).await?;
-    let mut request = Request::new(MemberAddRequest { peer_ur_ls: peer_urls, is_learner: true });
+    let mut request = Request::new(MemberAddRequest { peer_ur_ls: Vec::new(), is_learner: true });
     request.metadata_mut().insert_bin(NEWCOMER, MetadataValue::from_bytes(handshake));
     request.set_timeout(ASK_MAX);
     Ok(client.member_add(request).await.map_err(asked)?.into_inner().members)

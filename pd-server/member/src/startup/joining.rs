@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use pd_client::old_group::OldGroup;
 use pd_kv::data_dir::AgreedMember;
 use pd_records::config::ServerUrl;
 use proto::etcdserverpb as etcd;
 use tls::Tls;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::texts;
@@ -21,6 +22,10 @@ use crate::{MemberId, StartError};
 
 /// Pause between two rounds of requests.
 const ASK_PAUSE: Duration = Duration::from_millis(500);
+/// Longest wait for a server to show that it is a tikv/pd.
+const RECOGNITION_MAX: Duration = Duration::from_secs(2);
+/// Part of etcd's response to [`ask_to_join`].
+const REJECTED_BY_ETCD: &str = "given member URLs are invalid";
 
 /// The URLs of `--join` belong to more than one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,15 +47,23 @@ struct MemberResponses {
 /// anything is written, here or in the group.
 ///
 /// # Errors
-/// The URLs belong to more than one cluster.
-pub async fn look_before_joining(
-    tls: &Tls,
-    urls: &[ServerUrl],
-    waiting: &Waiting,
-) -> Result<(), OtherClusters> {
+/// The URLs belong to more than one cluster, or to a tikv/pd.
+pub async fn look_before_joining(tls: &Tls, urls: &[ServerUrl], waiting: &Waiting) -> Result<(), StartError> {
     let urls = texts(urls);
     waiting.set("joining: contacting the members in --join", urls.iter().cloned());
-    MemberResponses::of(tls, &urls).await.one_cluster()
+    let recognised = join_all(urls.iter().map(|url| is_tikv_pd(tls, url)));
+    let (survey, recognised) = tokio::join!(MemberResponses::of(tls, &urls), recognised);
+    survey.one_cluster()?;
+    match urls.iter().zip(recognised).find(|(_, is_old)| *is_old) {
+        Some((url, _)) => Err(StartError::JoinsTikvPd(url.clone())),
+        None => Ok(()),
+    }
+}
+
+/// Recognises only a client URL whose etcd has a quorum. Any other tikv/pd shows itself in [`join`].
+async fn is_tikv_pd(tls: &Tls, url: &str) -> bool {
+    let asked = async { OldGroup::connect_with_tls(url, tls.clone()).await?.fence_revision().await };
+    matches!(timeout(RECOGNITION_MAX, asked).await, Ok(Ok(_)))
 }
 
 /// Returns whether a group is running at one of these URLs. A member in a group lists its members, and any
@@ -108,7 +121,7 @@ pub async fn join(
                 continue;
             }
             let handshake = directory.identity().to_bytes();
-            match ask_to_join(directory.tls(), &url, own.peer_urls.clone(), &handshake).await {
+            match ask_to_join(directory.tls(), &url, &handshake).await {
                 Ok(members) => {
                     let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
                     info!(url, members = names.join(", "), "the group accepted this member as a learner");
@@ -116,6 +129,12 @@ pub async fn join(
                 }
                 Err(MemberCallError::Refused(reason)) => {
                     return Err(MemberRefused::new("of the group".into(), url, reason).into());
+                }
+                // During a switch, a member that the group names may run tikv/pd again.
+                Err(MemberCallError::Outstanding(reason))
+                    if reason.contains(REJECTED_BY_ETCD) && urls.contains(&url) =>
+                {
+                    return Err(StartError::JoinsTikvPd(url));
                 }
                 Err(MemberCallError::Outstanding(reason)) => {
                     reasons.insert(format!("{url}: {reason}"));

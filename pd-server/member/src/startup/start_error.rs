@@ -64,6 +64,11 @@ pub enum StartError {
     #[error(transparent)]
     OtherClusters(#[from] OtherClusters),
     #[error(
+        "--join {0}: that is a tikv/pd, whose group pd-rs cannot join. Nothing was changed there. To switch, run \
+         `pd-ctl adopt --check URL` and follow docs/take-over.md. If a switch has begun, name a replaced member"
+    )]
+    JoinsTikvPd(String),
+    #[error(
         "{0}. There is no other member to compare the clock with. Correct the clock, or start once with \
          --accept-clock if it is right"
     )]
@@ -91,7 +96,7 @@ impl StartError {
     pub fn is_final(&self) -> bool {
         match self {
             Self::DataDir(error) => error.is_final(),
-            Self::OtherClusters(_) | Self::Lost(_) => true,
+            Self::OtherClusters(_) | Self::JoinsTikvPd(_) | Self::Lost(_) => true,
             // A service manager that kept trying would succeed during the group's next outage.
             Self::Force(_) | Self::GroupStillServes { .. } => true,
             Self::State(_)

@@ -1,5 +1,7 @@
 //! Handing the cluster back to a tikv/pd.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -42,6 +44,9 @@ pub struct HandedBack {
     /// records.
     #[serde(default)]
     pub abandoned: bool,
+    /// The leader priorities by member name. `pd-ctl` sets them once tikv/pd serves.
+    #[serde(default)]
+    pub priorities: BTreeMap<String, i32>,
 }
 
 /// The position in the Raft log of an etcd at which its members continue after a hand-back.

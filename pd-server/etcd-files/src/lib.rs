@@ -23,7 +23,7 @@ use bytes::Bytes;
 use proto::mvccpb::KeyValue;
 
 pub use self::read::{read, read_database};
-pub use self::seal::{seal, seal_of, unseal};
+pub use self::seal::{reseal, seal, seal_of, unseal};
 pub use self::write::write;
 
 const SNAP: &str = "member/snap";

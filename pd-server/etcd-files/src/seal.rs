@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::WAL;
 
@@ -17,8 +17,15 @@ const END: &str = ".wal";
 pub fn seal(data_dir: &Path, note: &str) -> io::Result<()> {
     match seal_of(data_dir) {
         Some(_) => Ok(()),
-        None => disk::create_directory(&data_dir.join(WAL).join(format!("{START}{note}{END}"))),
+        None => disk::create_directory(&path(data_dir, note)),
     }
+}
+
+/// Like [`seal`], but gives an existing seal this note. The directory is sealed all the time.
+pub fn reseal(data_dir: &Path, note: &str) -> io::Result<()> {
+    let Some(before) = seal_of(data_dir).filter(|before| before != note) else { return seal(data_dir, note) };
+    fs::rename(path(data_dir, &before), path(data_dir, note))?;
+    disk::sync_directory(&data_dir.join(WAL))
 }
 
 /// The note of the seal, if the directory has one.
@@ -32,6 +39,10 @@ pub fn seal_of(data_dir: &Path) -> Option<String> {
 /// Removes the seal durably, if there is one.
 pub fn unseal(data_dir: &Path) -> io::Result<()> {
     let Some(note) = seal_of(data_dir) else { return Ok(()) };
-    fs::remove_dir(data_dir.join(WAL).join(format!("{START}{note}{END}")))?;
+    fs::remove_dir(path(data_dir, &note))?;
     disk::sync_directory(&data_dir.join(WAL))
+}
+
+fn path(data_dir: &Path, note: &str) -> PathBuf {
+    data_dir.join(WAL).join(format!("{START}{note}{END}"))
 }

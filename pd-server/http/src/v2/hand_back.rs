@@ -108,15 +108,11 @@ async fn retire(
         (status = 200, description = "The member goes on"),
         (status = 400, description = "A parameter is unknown", body = ApiError),
         (status = 403, description = "The request comes from a web page, which may only read", body = ApiError),
-        (status = 409, description = "This member does not wait for that etcd", body = ApiError),
+        (status = 409, description = "This member does not wait for that etcd, or an old member still has the writes", body = ApiError),
     )
 )]
 async fn accept_loss(State(pd): State<Arc<Pd>>, RawQuery(query): RawQuery) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
-    match pd.migration.accept_loss() {
-        true => Ok(json::empty()),
-        false => {
-            Err(ErrorResponse::not_possible("this member does not wait for the etcd of tikv/pd".to_owned()))
-        }
-    }
+    pd.migration.accept_loss().map_err(ErrorResponse::not_possible)?;
+    Ok(json::empty())
 }

@@ -13,6 +13,7 @@ use pd_records::config::{Config, ServerUrl};
 use pd_records::tso::WallClock;
 use prost::Message;
 use proto::mvccpb::KeyValue;
+use proto::pdpb::Member;
 use tls::{Settings, Tls};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -96,25 +97,7 @@ pub(crate) async fn adopt(
     let (mut asked, mut tries, mut fenced_at) = (old.clone(), 1, None);
     loop {
         let reason = match stop_and_read(&asked, permit, taker, &mut fenced_at).await {
-            Ok(mut inheritance) => {
-                let (keys, members) = (Keys::new(inheritance.cluster_id), old.members().to_vec());
-                let fence = inheritance.fenced.0;
-                let listed = match permit.cloned() {
-                    // Members may have changed since the permit was given.
-                    Some(permit) => {
-                        (keys.switch_permit(), Permit { members, ..permit }.encode_to_vec().into())
-                    }
-                    None => (
-                        keys.old_members(),
-                        OldMembers { members, fence: fence.cast_signed(), have_stopped: false }
-                            .encode_to_vec()
-                            .into(),
-                    ),
-                };
-                inheritance.records.extend([listed, (keys.old_etcd(), keys::encode_decimal(fence))]);
-                inheritance.start_at(pd_kv::wall_clock::now_ms());
-                return Ok(inheritance);
-            }
+            Ok(inheritance) => return Ok(inheritance),
             Err(Interruption::NotAllowed(reason)) => return Err(failed(reason)),
             Err(Interruption::Failed(reason)) if tries < TRIES => reason,
             Err(Interruption::Failed(reason) | Interruption::Unusable(reason)) => {
@@ -232,9 +215,27 @@ async fn stop_and_read(
     if !records.iter().any(is_fence) {
         return Err(Interruption::Failed("the old group has elected a leader again".to_owned()));
     }
-    let inheritance = Inheritance::of(records.into_iter()).map_err(Interruption::Unusable)?;
+    let members = old.members_with_priorities(&records);
+    let mut inheritance = Inheritance::of(records.into_iter()).map_err(Interruption::Unusable)?;
+    inheritance.leave_gap().map_err(|error| Interruption::Unusable(error.to_string()))?;
+    inheritance.start_at(pd_kv::wall_clock::now_ms());
+    add_switch(&mut inheritance, permit, members);
     info!(records = inheritance.records.len(), "the old group has stopped, and its records are read");
     Ok(inheritance)
+}
+
+/// Adds the records of the switch itself. `members` are the old ones, which may have changed since the permit
+/// was given.
+fn add_switch(inheritance: &mut Inheritance, permit: Option<&Permit>, members: Vec<Member>) {
+    let (keys, fence) = (Keys::new(inheritance.cluster_id), inheritance.fenced.0);
+    let (key, listed) = match permit.cloned() {
+        Some(permit) => (keys.switch_permit(), Permit { members, ..permit }.encode_to_vec()),
+        None => {
+            let listed = OldMembers { members, fence: fence.cast_signed(), ..OldMembers::default() };
+            (keys.old_members(), listed.encode_to_vec())
+        }
+    };
+    inheritance.records.extend([(key, listed.into()), (keys.old_etcd(), keys::encode_decimal(fence))]);
 }
 
 fn has_moved(old: &OldGroup, holder: &str, client_urls: &[String]) -> String {

@@ -33,6 +33,13 @@ pub(super) struct Offer {
     pub files: OldFilesResponse,
 }
 
+/// An old member that still runs tikv/pd, and has applied writes that no offer has.
+pub(super) struct Survivor {
+    pub name: String,
+    /// Has only the revision and the fence.
+    pub applied: OldFilesResponse,
+}
+
 impl Migration {
     pub(super) async fn try_to_move(&self, writer: &Writer, etcd: &Etcd) {
         if let Err(error) = self.move_if_safe(writer, etcd).await {
@@ -89,7 +96,13 @@ impl Migration {
         }
         self.check_versions()?;
         // Nothing is sealed unless it will be enough, because tikv/pd may have returned to a member.
-        if newest(&self.offers(switch, false).await, &switch.old_members, fence).is_none() && !accepts_loss {
+        let offers = self.offers(switch, false).await;
+        if newest(&offers, &switch.old_members, fence).is_none() && !accepts_loss {
+            return Ok(None);
+        }
+        // An old member may have started since the operator gave it up.
+        if accepts_loss && !self.survivors(switch, &offers).await.is_empty() {
+            self.accepts_loss.store(false, Relaxed);
             return Ok(None);
         }
         let (offers, seen) = tokio::join!(self.offers(switch, true), self.revision_at(switch, &unreplaced));
@@ -158,15 +171,32 @@ impl Migration {
 
     /// The newest revision that one of these old members has applied, or 0.
     async fn revision_at(&self, switch: &Switch, members: &[Member]) -> i64 {
-        let read = async |member| {
-            let old = OldGroup::at(member, switch.cluster_id, self.members.directory().tls())?;
-            let request =
-                RangeRequest { key: switch.keys.leader(), serializable: true, ..Default::default() };
-            let found = timeout(REVISION_MAX, KvClient::new(old.channel()).range(for_tikv_pd(request))).await;
-            let found = found.ok()?.ok()?.into_inner();
-            found.header.filter(|_| !found.kvs.is_empty()).map(|header| header.revision)
+        let applied = join_all(members.iter().map(|member| self.applied_at(switch, member))).await;
+        applied.into_iter().flatten().map(|applied| applied.revision).max().unwrap_or(0)
+    }
+
+    pub(super) async fn survivors(&self, switch: &Switch, offers: &[Offer]) -> Vec<Survivor> {
+        let offered = offers.iter().map(|offer| offer.files.revision).max().unwrap_or(0);
+        let others =
+            switch.old_members.iter().filter(|old| offers.iter().all(|offer| offer.name != old.name));
+        let ask = async |member: &Member| {
+            let applied = self.applied_at(switch, member).await?;
+            (applied.revision > offered).then(|| Survivor { name: member.name.clone(), applied })
         };
-        join_all(members.iter().map(read)).await.into_iter().flatten().max().unwrap_or(0)
+        join_all(others.map(ask)).await.into_iter().flatten().collect()
+    }
+
+    /// The revision and the fence at a member that runs tikv/pd, with or without a quorum.
+    async fn applied_at(&self, switch: &Switch, member: &Member) -> Option<OldFilesResponse> {
+        let old = OldGroup::at(member, switch.cluster_id, self.members.directory().tls())?;
+        let request = RangeRequest { key: switch.keys.leader(), serializable: true, ..Default::default() };
+        let found = timeout(REVISION_MAX, KvClient::new(old.channel()).range(for_tikv_pd(request))).await;
+        let found = found.ok()?.ok()?.into_inner();
+        // The etcd of tikv/pd has an ID of its own.
+        let header = found.header.filter(|header| header.cluster_id != switch.cluster_id)?;
+        let leader = found.kvs.first()?;
+        let fence = if leader.lease == 0 { leader.mod_revision } else { 0 };
+        Some(OldFilesResponse { revision: header.revision, fence, ..OldFilesResponse::default() })
     }
 }
 

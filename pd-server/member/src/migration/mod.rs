@@ -38,6 +38,7 @@ mod key_move;
 mod old_etcd;
 pub(crate) mod old_files;
 mod old_http;
+mod priorities;
 pub mod shadow;
 pub mod stray_tikv_pd;
 mod watch;
@@ -117,6 +118,10 @@ pub enum Trouble {
     /// The old etcd may own the keys but does not respond, and the leader lacks the files of these old
     /// members.
     Blocked { names: Vec<String>, is_in_place: bool },
+    /// The old etcd has no quorum, but these members still run it, and have writes that the leader lacks.
+    Survivors(Vec<String>),
+    /// These members of a frozen etcd are silent, but were not seen to stop, so a new leader would wait.
+    NotSeenToStop(Vec<String>),
     /// The frozen etcd still runs at this URL.
     Frozen(String),
     /// The old etcd has a quorum at this URL, although the keys have moved.
@@ -139,6 +144,8 @@ struct Switch {
     old_members: Vec<Member>,
     /// See [`OldMembers::have_stopped`].
     have_stopped: bool,
+    /// See [`OldMembers::stopped`].
+    stopped: Vec<u64>,
     /// The record of those members.
     listed: Option<bytes::Bytes>,
 }
@@ -154,6 +161,10 @@ struct OldMembers {
     /// it stands for good.
     #[prost(bool, tag = "3")]
     have_stopped: bool,
+    /// The IDs of the members that a leader has seen stop. Each counts on its own, because a machine that is
+    /// switched off afterwards looks like one behind a partition.
+    #[prost(uint64, repeated, tag = "4")]
+    stopped: Vec<u64>,
 }
 
 impl Switch {
@@ -171,12 +182,12 @@ impl Switch {
         let permit = get(keys.switch_permit())?.map(Permit::decode).transpose().map_err(|it| damaged(&it))?;
         let listed = get(keys.old_members())?;
         let decoded = listed.clone().map(OldMembers::decode).transpose().map_err(|it| damaged(&it))?;
-        let OldMembers { members: old_members, fence, have_stopped } = match (&permit, owning) {
+        let OldMembers { members: old_members, fence, have_stopped, stopped } = match (&permit, owning) {
             // Until the keys have moved, tikv/pd can return to any member.
             (Some(permit), Some(fence)) => OldMembers {
                 members: permit.members.clone(),
                 fence: fence.cast_signed(),
-                have_stopped: false,
+                ..OldMembers::default()
             },
             _ => decoded.unwrap_or_default(),
         };
@@ -188,14 +199,9 @@ impl Switch {
             fence,
             old_members,
             have_stopped,
+            stopped,
             listed,
         })
-    }
-
-    /// Leaves these as the old members, unless their record has changed since it was read.
-    async fn relist(&self, writer: &Writer, members: Vec<Member>) -> Result<bool, KvError> {
-        let unchanged = Compare::unchanged(self.keys.old_members(), self.listed.clone());
-        Ok(writer.txn(Txn::of(vec![self.keep_old_members(members)]).when(unchanged)).await?.succeeded)
     }
 
     /// The write that leaves these as the old members.
@@ -204,7 +210,13 @@ impl Switch {
             true => Op::delete(self.keys.old_members()),
             false => Op::put(
                 self.keys.old_members(),
-                OldMembers { members, fence: self.fence, have_stopped: self.have_stopped }.encode_to_vec(),
+                OldMembers {
+                    members,
+                    fence: self.fence,
+                    have_stopped: self.have_stopped,
+                    stopped: self.stopped.clone(),
+                }
+                .encode_to_vec(),
             ),
         }
     }
@@ -261,15 +273,26 @@ impl Migration {
         }
     }
 
-    /// Lets a [`Trouble::Blocked`] leader go on with the keys that it can get. Returns false if it is not
-    /// blocked.
-    pub fn accept_loss(&self) -> bool {
-        let is_blocked = matches!(*self.trouble.lock(), Some(Trouble::Blocked { .. }));
-        if is_blocked {
-            warn!("an operator has accepted the loss of the last writes to the etcd of tikv/pd");
-            self.accepts_loss.store(true, Relaxed);
+    /// Lets a leader go on without the old members that it waits for, with the keys that it can get.
+    ///
+    /// # Errors
+    /// It does not wait, or could go on without a loss. The text is for the operator.
+    pub fn accept_loss(&self) -> Result<(), String> {
+        match &*self.trouble.lock() {
+            Some(Trouble::Blocked { .. } | Trouble::NotSeenToStop(_)) => {
+                warn!("an operator has given up the members of tikv/pd that do not respond");
+                self.accepts_loss.store(true, Relaxed);
+                Ok(())
+            }
+            Some(Trouble::Survivors(names)) => Err(format!(
+                "tikv/pd still runs on {}, with writes that would be lost; replace it there instead, or stop it first \
+                 to give them up",
+                names.join(", ")
+            )),
+            Some(Trouble::Frozen(_) | Trouble::TwoEtcds(_) | Trouble::Returned) | None => {
+                Err("this member does not wait for the etcd of tikv/pd".to_owned())
+            }
         }
-        is_blocked
     }
 
     /// Stops waiting for an old member to be replaced. Returns false and changes nothing while the old etcd
@@ -278,10 +301,19 @@ impl Migration {
         loop {
             let switch = self.switch().await?;
             let others = switch.old_members.iter().filter(|member| member.name != name).cloned().collect();
-            if switch.owns_keys || switch.relist(writer, others).await? {
+            if switch.owns_keys || self.relist(writer, &switch, others).await? {
                 return Ok(!switch.owns_keys);
             }
         }
+    }
+
+    /// Leaves these as the old members, unless their record has changed since it was read. Without any, a
+    /// switch in place is finished.
+    async fn relist(&self, writer: &Writer, switch: &Switch, members: Vec<Member>) -> Result<bool, KvError> {
+        let finishes = members.is_empty() && !switch.old_members.is_empty();
+        let txn = if finishes { self.apply_priorities(switch) } else { Txn::default() };
+        let unchanged = Compare::unchanged(switch.keys.old_members(), switch.listed.clone());
+        Ok(writer.txn(txn.then(switch.keep_old_members(members)).when(unchanged)).await?.succeeded)
     }
 
     /// Whether the etcd of tikv/pd owns the keys of other programs.

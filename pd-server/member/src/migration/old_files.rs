@@ -3,6 +3,10 @@
 //! They are sealed while this group owns the keys of other programs, so that tikv/pd cannot start on them.
 //! Before that, the leader reads the last writes of the old etcd from them. A hand-back in place writes the
 //! state into them, and removes the seal.
+//!
+//! Until the seal, the first replaced member has a guard in its place. A tikv/pd that was put back there would
+//! look healthy, although the fence keeps all its members from leading. The guard only makes it exit with the
+//! way out. Unlike the seal, it proves nothing, so it may be removed at any time.
 
 use std::io;
 use std::path::PathBuf;
@@ -31,6 +35,7 @@ use crate::leadership::Leadership;
 /// The name of the seal has these parts around the time of the permit. tikv/pd shows it when it fails to
 /// start.
 const SEAL: (&str, &str) = ("sealed-by-switch-", ".start-the-new-pd-server-here");
+const GUARD: &str = "switch-has-begun.start-the-new-pd-server-here.to-go-back-run-pd-ctl-adopt--abandon";
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for the position of a log, and for the keys, which are read from the disk again.
@@ -55,6 +60,8 @@ pub(super) struct FilesState {
     /// The files belong to tikv/pd again, so this member leaves them alone.
     pub is_returned: bool,
     pub has_warned: bool,
+    /// This process has set the guard, and does not set it again.
+    pub has_guarded: bool,
 }
 
 /// The time of the permit under which this directory was sealed.
@@ -129,9 +136,22 @@ impl OldFiles {
     }
 
     fn seal(&self) -> io::Result<()> {
-        etcd_files::seal(&self.path, &format!("{}{}{}", SEAL.0, self.given_ms, SEAL.1))?;
+        let write = if self.has_guard() { etcd_files::reseal } else { etcd_files::seal };
+        write(&self.path, &format!("{}{}{}", SEAL.0, self.given_ms, SEAL.1))?;
         self.is_sealed.store(true, Relaxed);
         Ok(())
+    }
+
+    fn guard(&self, state: &mut FilesState) -> io::Result<()> {
+        if !state.has_guarded && etcd_files::exists(&self.path) {
+            etcd_files::seal(&self.path, GUARD)?;
+            state.has_guarded = true;
+        }
+        Ok(())
+    }
+
+    fn has_guard(&self) -> bool {
+        etcd_files::seal_of(&self.path).is_some_and(|note| note == GUARD)
     }
 
     fn unseal(&self) -> io::Result<()> {
@@ -208,11 +228,19 @@ impl Migration {
         let adjust = move |files: &OldFiles, state: &mut FilesState| match kv.cluster_id().map(|_| kv.phase())
         {
             _ if state.is_returned => Ok(()),
+            Some(Phase::OldEtcdServes) if !members.directory().joins() => files.guard(state),
             None | Some(Phase::OldEtcdServes) => Ok(()),
             Some(Phase::Serving) => files.seal(),
             Some(Phase::HandedBack(record)) => files.give_back(state, &kv, &record, &members),
         };
         files.with(adjust).await
+    }
+
+    /// Lets tikv/pd start here again, unless the files are sealed.
+    pub(super) async fn lift_guard(&self) {
+        let Some(files) = &self.files else { return };
+        // The caller repeats this, and the operator can also remove the guard by hand.
+        let _ = files.with(|files, _| if files.has_guard() { files.unseal() } else { Ok(()) }).await;
     }
 
     /// Notices a hand-back that this member has missed. Its group may never have a leader again, so it asks

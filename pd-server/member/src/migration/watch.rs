@@ -94,7 +94,9 @@ impl Migration {
                 Some(true) => return Ok(()),
                 Some(false) => hand_back::abandon(writer, &self.members, &switch).await?,
                 None if self.accepts_loss.load(Relaxed) => return skip_old_ids(writer, switch).await,
-                None if began.elapsed() >= SILENCE_MAX => self.report(Some(blocked(&switch, &offers))),
+                None if began.elapsed() >= SILENCE_MAX => {
+                    self.report(Some(self.blocked(&switch, &offers).await));
+                }
                 None => {}
             }
             sleep(MOVE_PAUSE).await;
@@ -115,7 +117,13 @@ impl Migration {
                 sleep(WATCH_PAUSE).await;
             }
         };
-        tokio::join!(self.move_keys(&writer, &etcd, || true), watch);
+        // This has its own pace, because each silent member delays the watch by seconds.
+        let stops = async {
+            while !matches!(self.note_stops(&writer).await, Ok(false)) {
+                sleep(WATCH_PAUSE).await;
+            }
+        };
+        tokio::join!(self.move_keys(&writer, &etcd, || true), watch, stops);
     }
 
     async fn move_keys(&self, writer: &Writer, etcd: &Etcd, should_continue: impl Fn() -> bool) {
@@ -143,20 +151,20 @@ impl Migration {
             heard.at = Instant::now();
             self.accepts_loss.store(false, Relaxed);
         }
-        if !switch.owns_keys
-            && switch.permit.is_none()
-            && switch.have_stopped == sighting.is_some()
-            && (switch.have_stopped || self.have_stopped(&switch).await)
-        {
-            let switch = Switch { have_stopped: !switch.have_stopped, ..switch };
-            return switch.relist(writer, switch.old_members.clone()).await.map(|_| true);
+        if switch.have_stopped && sighting.is_some() {
+            let switch = Switch { have_stopped: false, stopped: Vec::new(), ..switch };
+            return self.relist(writer, &switch, switch.old_members.clone()).await.map(|_| true);
+        }
+        if !switch.owns_keys && switch.permit.is_none() && !switch.have_stopped && sighting.is_none() {
+            trouble =
+                Some(Trouble::NotSeenToStop(not_seen_to_stop(&switch).map(|it| it.name.clone()).collect()));
         }
         match (switch.owns_keys, switch.permit.is_some(), sighting) {
             // Sealed members were a majority, so this etcd runs on copies or on empty directories.
             (false, true, Some(sighting)) => trouble = Some(Trouble::TwoEtcds(sighting.old.url().to_owned())),
             (.., Some(sighting)) if sighting.fence != Some(switch.fence) => {
                 match self.is_fenced(&switch, &sighting).await {
-                    Some(true) => drop(switch.relist(writer, Vec::new()).await?),
+                    Some(true) => drop(self.relist(writer, &switch, Vec::new()).await?),
                     Some(false) => hand_back::abandon(writer, &self.members, &switch).await?,
                     None => {}
                 }
@@ -164,13 +172,14 @@ impl Migration {
             (true, _, Some(sighting)) => self.follow_old_members(writer, &switch, &sighting.old).await?,
             (true, _, None) if heard.at.elapsed() >= SILENCE_MAX => {
                 let offers = self.offers(&switch, false).await;
-                trouble = Some(blocked(&switch, &offers)).filter(|_| writer.phase() == Phase::OldEtcdServes);
+                trouble = Some(self.blocked(&switch, &offers).await)
+                    .filter(|_| writer.phase() == Phase::OldEtcdServes);
             }
             (true, _, None) => {}
             (false, true, None) => {
                 let left = self.unreplaced(&switch.old_members);
                 if left != switch.old_members {
-                    switch.relist(writer, left).await?;
+                    self.relist(writer, &switch, left).await?;
                 }
             }
             (false, false, Some(sighting)) => {
@@ -180,7 +189,7 @@ impl Migration {
                 trouble = Some(Trouble::Frozen(sighting.old.url().to_owned()));
             }
             (false, false, None) if heard.at.elapsed() >= FROZEN_SILENCE_MAX => {
-                switch.relist(writer, Vec::new()).await?;
+                self.relist(writer, &switch, Vec::new()).await?;
             }
             (false, false, None) if !heard.leases.is_empty() => {
                 // A silent member may be serving clients behind a partition.
@@ -209,15 +218,59 @@ impl Migration {
         Some(self.members.list().iter().any(|member| member.id.0 == holder.member_id))
     }
 
-    /// Whether each old address refuses connections or belongs to this group. A silent member may be running
-    /// behind a partition.
-    async fn have_stopped(&self, switch: &Switch) -> bool {
+    /// Records the members of a frozen etcd that have stopped. Returns false if there is no such etcd.
+    async fn note_stops(&self, writer: &Writer) -> Result<bool, KvError> {
+        let mut switch = self.switch().await?;
+        if switch.old_members.is_empty() || switch.permit.is_some() {
+            return Ok(false);
+        }
+        if switch.have_stopped {
+            // The operator's consent is used up. It must not let a later term serve beside a tikv/pd.
+            self.accepts_loss.store(false, Relaxed);
+        }
+        if switch.owns_keys || switch.have_stopped {
+            return Ok(true);
+        }
+
+        let accepts_loss = self.accepts_loss.load(Relaxed);
+        let unseen: Vec<Member> = not_seen_to_stop(&switch).cloned().collect();
+        let asked = join_all(unseen.iter().map(|member| self.has_stopped(member))).await;
+        let stopped = unseen.iter().zip(asked).filter(|(_, has_stopped)| *has_stopped || accepts_loss);
+        let stopped: Vec<u64> = stopped.map(|(member, _)| member.member_id).collect();
+        if !stopped.is_empty() {
+            switch.have_stopped = stopped.len() == unseen.len();
+            switch.stopped.extend(stopped);
+            self.relist(writer, &switch, switch.old_members.clone()).await?;
+        }
+        Ok(true)
+    }
+
+    /// Whether each of its addresses refuses connections or belongs to this group. A silent member may be
+    /// running behind a partition.
+    async fn has_stopped(&self, old: &Member) -> bool {
         let (tls, own) = (self.members.directory().tls(), self.members.list());
-        let urls = switch.old_members.iter().flat_map(|member| &member.client_urls);
+        let urls = old.client_urls.iter();
         let foreign = urls.filter(|url| !own.iter().any(|member| member.client_urls.contains(url)));
         let attempts =
             join_all(foreign.map(|url| timeout(CONNECT_MAX, tls.dial(tls::without_scheme(url))))).await;
         attempts.iter().all(|it| matches!(it, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused))
+    }
+
+    /// What the operator must know if the old etcd has no quorum.
+    async fn blocked(&self, switch: &Switch, offers: &[Offer]) -> Trouble {
+        let is_in_place = switch.permit.is_some();
+        let survivors = if is_in_place { self.survivors(switch, offers).await } else { Vec::new() };
+        if survivors.iter().any(|survivor| refutes(&survivor.applied, switch.fence)) {
+            // tikv/pd may need this member for its quorum.
+            self.lift_guard().await;
+            return Trouble::Returned;
+        }
+        if !survivors.is_empty() {
+            return Trouble::Survivors(survivors.into_iter().map(|survivor| survivor.name).collect());
+        }
+        let names = switch.old_members.iter().map(|member| member.name.clone());
+        let names = names.filter(|name| offers.iter().all(|offer| offer.name != *name)).collect();
+        Trouble::Blocked { names, is_in_place }
     }
 
     async fn timestamps(&self, switch: &Switch) -> Timestamps {
@@ -245,7 +298,13 @@ impl Migration {
         // The URL may have become that of a replaced member meanwhile, which lists this group.
         let is_old = now.members().iter().all(|it| it.member_id != self.members.own().id.0);
         if is_old && ids(now.members()) != ids(&permit.members) {
-            let permit = Permit { members: now.members().to_vec(), ..permit.clone() };
+            // The list of members has no priorities.
+            let with_priority = |member: &Member| {
+                let before = permit.members.iter().find(|old| old.name == member.name);
+                Member { leader_priority: before.map_or(0, |old| old.leader_priority), ..member.clone() }
+            };
+            let permit =
+                Permit { members: now.members().iter().map(with_priority).collect(), ..permit.clone() };
             let put = Op::put(switch.keys.switch_permit(), permit.encode_to_vec());
             writer.txn(Txn::of(vec![put]).when(Compare::present(switch.keys.old_etcd()))).await?;
         }
@@ -265,8 +324,6 @@ async fn skip_old_ids(writer: &Writer, Switch { keys, .. }: Switch) -> Result<()
     writer.run(skipped.await?.map(|(key, id)| Op::put(key, id)).into()).await.map(drop)
 }
 
-fn blocked(switch: &Switch, offers: &[Offer]) -> Trouble {
-    let names = switch.old_members.iter().map(|member| member.name.clone());
-    let names = names.filter(|name| offers.iter().all(|offer| offer.name != *name)).collect();
-    Trouble::Blocked { names, is_in_place: switch.permit.is_some() }
+fn not_seen_to_stop(switch: &Switch) -> impl Iterator<Item = &Member> {
+    switch.old_members.iter().filter(|member| !switch.stopped.contains(&member.member_id))
 }

@@ -15,7 +15,7 @@ use pd_client::old_group::{Holder, OldGroup, members_at};
 use proto::pdpb::Member;
 use tokio::time::timeout;
 
-use super::hand_back::{self, FILE, has_leader, skip_ids, state_at, wait_for_timestamps};
+use super::hand_back::{self, FILE, LEFTOVER, has_leader, skip_ids, state_at, wait_for_timestamps};
 use crate::client::{self, Http};
 use crate::command_output::CommandOutput;
 use crate::failure::Failure;
@@ -27,6 +27,8 @@ const OLD_MAX: Duration = Duration::from_secs(5);
 /// A new group starts at the old timestamp bound, so its timestamps can be this much above that while the
 /// clocks are still below.
 const TIMESTAMPS_AHEAD_NS: u64 = 5_000_000_000;
+const PUT_BACK: &str = "Start tikv/pd on the members that were replaced. If it exits with `start-the-new-pd-server-here`, remove the \
+    empty directory that its error names, and start it again.\n";
 
 /// `urls` are those of members of either group.
 pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Result<CommandOutput, Failure> {
@@ -116,8 +118,8 @@ async fn hand_back(
         }
         (None, None) if state.keeps_etcd => {
             return Err(Failure::local("the old group has no quorum\n").advise(
-                "most of its members must run tikv/pd. If they cannot start, run `pd-ctl adopt --accept-loss`, and then \
-                 `pd-ctl hand-back URL` with a new, empty tikv/pd",
+                "most of its members must run tikv/pd. If they cannot start, follow `pd-ctl status` until the keys \
+                 have moved, and run this again",
             ));
         }
         (None, None) => {
@@ -157,15 +159,16 @@ async fn remove_fence(http: &Http, old: &OldGroup, holder: &Member) -> Result<Co
         bound_ns.to_be_bytes().to_vec().into(),
     );
     let restart = match old.permit().await.map_err(hand_back::local)? {
-        Some(_) => "Start tikv/pd on the members that were replaced",
+        Some(_) => format!("{PUT_BACK}{LEFTOVER}"),
         None => {
-            "Never start the new members again. Restart TiDB and TiCDC, because their newer keys are lost"
+            "Never start the new members again. Restart TiDB and TiCDC, because their newer keys are lost.\n"
+                .to_owned()
         }
     };
     old.receive(records, 0, true).await.map_err(hand_back::local)?;
     wait_for_timestamps(old, "see its log").await?;
     Ok(CommandOutput::words(format!(
-        "tikv/pd serves cluster {} as it was before the switch.\n{restart}.\n",
+        "tikv/pd serves cluster {} as it was before the switch.\n{restart}",
         old.cluster_id()
     )))
 }
@@ -190,7 +193,8 @@ pub async fn accept_loss(http: &Http) -> Result<CommandOutput, Failure> {
     for endpoint in http.endpoints() {
         match http.ask(endpoint, &Method::POST, "/pd/api/v2/switch/accept-loss", None, true).await {
             Ok(reply) if reply.status.is_success() => {
-                let text = "The switch goes on without the last writes to the old etcd. If it had any, restart TiDB and TiCDC.\n";
+                let text = "The switch goes on without the old members that do not respond. If the keys had not moved yet, what was \
+                    written only to those members is lost, so restart TiDB and TiCDC.\n";
                 return Ok(CommandOutput::words(text));
             }
             Ok(reply) => {
@@ -199,5 +203,5 @@ pub async fn accept_loss(http: &Http) -> Result<CommandOutput, Failure> {
             Err(_) => reasons += &format!("{endpoint} does not respond\n"),
         }
     }
-    Err(Failure::local(reasons).advise("name the member in -u whose `pd-ctl status` reports SWITCH_BLOCKED"))
+    Err(Failure::local(reasons).advise("follow `pd-ctl status`, and name in -u the leader that it shows"))
 }

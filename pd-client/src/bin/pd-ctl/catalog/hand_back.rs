@@ -51,6 +51,8 @@ const RESTARTS: &str = "Restart every TiDB, TiProxy and TiCDC now, and then one 
 const RESTART_IN_PLACE: &str = "Now restart all members together as tikv/pd, on the same data directories.\n  \
     tiup: cluster stop -R pd, cluster patch --offline --overwrite -R pd, cluster start -R pd\n  \
     tidb-operator: set the old image and delete the pods; 1.x must first be forced (docs/kubernetes.md, Go back)\n";
+/// No member can remove that directory itself, because it runs from there until it is restarted.
+pub const LEFTOVER: &str = "Once all members run tikv/pd, delete `switch-*` in their data directories, where pd-rs kept its files.\n";
 const NO_OLD_GROUP: &str = "most members must have replaced a tikv/pd in place and still have its data; otherwise pass the URL of a \
                             running tikv/pd";
 
@@ -176,8 +178,7 @@ async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result
     let (mut obstacles, mut text) = (state.obstacles.clone(), String::new());
     if state.handed_back.is_some() {
         obstacles.push(
-            "this group has already stopped; `pd-ctl status` shows the command that completes the hand-back"
-                .to_owned(),
+            "this group has already stopped; `pd-ctl status` shows how to complete the hand-back".to_owned(),
         );
     }
     match urls {
@@ -363,7 +364,9 @@ async fn deliver(
     last: LastRecords,
     file: &Path,
 ) -> Result<CommandOutput, Failure> {
-    let LastRecords { head, mut records, stopped: HandedBack { mut keeps_etcd, etcd_log, .. } } = last;
+    let stopped_in_place = last.stopped.urls.is_empty();
+    let LastRecords { head, mut records, stopped: HandedBack { mut keeps_etcd, etcd_log, priorities, .. } } =
+        last;
     let (mut reported, mut changed) = (Instant::now(), None);
     let old = loop {
         let reason = match recipient(http, urls, head.cluster_id).await {
@@ -437,10 +440,27 @@ async fn deliver(
     if !keeps_etcd && urls != http.endpoints() {
         text += "This group sends stores and clients to tikv/pd. Once all have its addresses in their configuration, stop it.\n";
     }
+    text += &restore_priorities(&old, &priorities).await;
+    if keeps_etcd || stopped_in_place {
+        text += LEFTOVER;
+    }
     if let Err(error) = fs::remove_file(file) {
         text += &format!("Delete {}, which is no longer needed: {error}\n", file.display());
     }
     Ok(CommandOutput::words(text))
+}
+
+/// Returns a line for each priority that the operator must set.
+async fn restore_priorities(old: &OldGroup, priorities: &BTreeMap<String, i32>) -> String {
+    let has_failed = old.restore_priorities(priorities).await.is_err();
+    let is_missing = |name: &str| has_failed || old.members().iter().all(|member| member.name != name);
+    let line = |(name, priority): (&String, &i32)| {
+        let name = units::plain(name);
+        format!(
+            "The leader priority {priority} of {name} was not carried over; use `pd-ctl member leader_priority`.\n"
+        )
+    };
+    priorities.iter().filter(|(name, _)| is_missing(name)).map(line).collect()
 }
 
 pub async fn wait_for_timestamps(old: &OldGroup, advice: &str) -> Result<(), Failure> {

@@ -128,8 +128,8 @@ pub async fn retire(pd: &Pd, writer: &Writer, request: HandBackRequest) -> Resul
         }
     }
     let HandBackRequest { to, urls, .. } = request;
-    let record =
-        HandedBack { leader: named(pd.members.own()), to, urls, keeps_etcd, etcd_log, abandoned: false };
+    let (leader, priorities) = (named(pd.members.own()), pd.migration.priorities(&switch));
+    let record = HandedBack { leader, to, urls, keeps_etcd, etcd_log, abandoned: false, priorities };
     txn = txn.then(Op::put(keys.handed_back(), to_json(&record)?));
     txn = txn.when(if keeps_etcd {
         Compare::present(keys.old_etcd())

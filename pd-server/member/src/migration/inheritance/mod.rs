@@ -99,6 +99,18 @@ impl Inheritance {
         Ok(Self { cluster_id, revision: Revision(revision), fenced, bound_ns, records, leased: Vec::new() })
     }
 
+    /// Skips IDs after a fence, so that a tikv/pd on volumes from before the switch repeats none of this group's.
+    pub(super) fn leave_gap(&mut self) -> io::Result<()> {
+        let keys = Keys::new(self.cluster_id);
+        let [last_id, (keyspace_key, after_copy)] = skip_ids(&keys, &self.records)?;
+        // `adopt --abandon --accept-loss` skips the whole number of keyspaces from the same record, and must land
+        // above those of this group. Other IDs follow the clock.
+        let last_keyspace =
+            keys::decode_be(&after_copy).map_err(io::Error::other)? - keys::KEYSPACES_MAX as u64 / 2;
+        self.records.extend([last_id, (keyspace_key, keys::encode_be(last_keyspace))]);
+        Ok(())
+    }
+
     /// Adapts what depends on the time of the takeover. A shadow leaves this out, because it compares one
     /// read with the next.
     pub(super) fn start_at(&mut self, now_ms: u64) {

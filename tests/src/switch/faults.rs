@@ -136,8 +136,12 @@ pub async fn keys_stay_closed_until_an_operator_accepts_their_loss(program: Opti
     sites.replace(0, &[]).await?;
     serves(&sites.url(0)).await?;
     ctl(&ours, &["adopt", "--accept-loss"], 1, "does not wait")?;
-    sites.kill_old(&[1, 2]).await?;
-    eventually("the alarm", TIMEOUT, async || ctl(&ours, &["status"], 2, "directories of pd-")).await?;
+    // A survivor without a quorum still has everything that was written since the first step.
+    sites.kill_old(&[1]).await?;
+    eventually("the alarm", TIMEOUT, async || ctl(&ours, &["status"], 2, "directories of pd-3\n")).await?;
+    ctl(&ours, &["adopt", "--accept-loss"], 1, "still runs on pd-3")?;
+    sites.kill_old(&[2]).await?;
+    eventually("the last resort", TIMEOUT, async || ctl(&ours, &["status"], 2, "--accept-loss")).await?;
     ensure!(
         tokio::time::timeout(Duration::from_secs(1), read(&ours, "/before")).await.is_err(),
         "a copy is served"
@@ -207,17 +211,20 @@ pub async fn one_command_abandons_a_switch_at_any_step(program: Option<PathBuf>)
     sites.stop(0)?;
     sites.start_old(0)?;
 
-    // The operator has already undone the replacement.
+    // The operator tries to undo the replacement, and then gives the new group up.
     allow(&old).await?;
     sites.replace(0, &[]).await?;
     serves(&sites.url(0)).await?;
     let client = Client::connect([&ours]).await?;
     let (id, timestamp) = (client.alloc_id().await?, client.get_timestamp().await?);
     sites.stop(0)?;
-    sites.start_old(0)?;
+    let said = sites.refusal_of_old(0)?;
+    ensure!(said.contains("start-the-new-pd-server-here") && said.contains("--abandon"), "{said}");
     eventually("the refusal", TIMEOUT, async || ctl(&old, &["adopt", "--abandon", &old], 1, "--accept-loss"))
         .await?;
-    ctl(&old, &["adopt", "--abandon", &old, "--accept-loss"], 0, "as it was before the switch")?;
+    ctl(&old, &["adopt", "--abandon", &old, "--accept-loss"], 0, "remove the empty directory")?;
+    etcd_files::unseal(sites.cluster.members()[0].data())?;
+    sites.start_old(0)?;
     let client = Client::connect([&old]).await?;
     ensure!(
         client.alloc_id().await? > id + 1_000
@@ -464,12 +471,19 @@ pub async fn a_learner_notices_that_its_switch_was_abandoned(program: Option<Pat
     sites.cluster.passed()
 }
 
-pub async fn a_busy_peer_port_is_noticed_before_the_fence(program: Option<PathBuf>) -> Result<()> {
+pub async fn a_wrong_flag_or_a_busy_peer_port_leaves_tikv_pd_alone(program: Option<PathBuf>) -> Result<()> {
     let (old, mut ours) = (Sites::start(1, 0, program).await?, Cluster::prepare(Setup::of_a_test(1, 0))?);
     let _busy = std::net::TcpListener::bind(ours.members()[0].peer_url().trim_start_matches("http://"))?;
-    ours.member(0).process_mut().start_mut().arguments.extend(["--adopt".to_owned(), old.url(0)]);
-    let said = refusal(ours.member(0).process_mut())?;
-    ensure!(said.contains("cannot listen on peer URL"), "{said}");
+    let process = ours.member(0).process_mut();
+    let usual = process.start_mut().arguments.clone();
+    // The first eight arguments are the name, the directory and the URLs.
+    for (kept, flag, expected) in
+        [(8, "--join", "that is a tikv/pd"), (usual.len(), "--adopt", "cannot listen on peer URL")]
+    {
+        process.start_mut().arguments = [&usual[..kept], &[flag.to_owned(), old.url(0)][..]].concat();
+        let said = refusal(process)?;
+        ensure!(said.contains(expected), "{said}");
+    }
     ensure!(OldGroup::connect(&old.url(0)).await?.fence_revision().await?.is_none(), "the group is fenced");
     old.cluster.passed().and(ours.passed())
 }
@@ -495,6 +509,32 @@ pub async fn an_adopted_etcd_accepts_no_more_writes(program: Option<PathBuf>) ->
     command.start()?;
     finished(&mut command)?;
     super::write(&old_url, "/owner", None).await?;
+    old.cluster.passed().and(ours.passed())
+}
+
+pub async fn members_of_an_adopted_etcd_may_stop_one_after_the_other(program: Option<PathBuf>) -> Result<()> {
+    let (mut old, mut ours) = (Sites::start(3, 0, program).await?, Cluster::prepare(Setup::of_a_test(1, 0))?);
+    let url = ours.endpoints().remove(0);
+    old.bootstrap().await?;
+    ours.member(0).process_mut().start_mut().arguments.extend(["--adopt".to_owned(), old.url(0)]);
+    ours.start_members()?;
+    ours.wait_for_pd_leader().await?;
+    let status = || binaries::run_pd_ctl(&["-u", &url, "status", "--all"]).map(|it| binaries::printed(&it));
+
+    old.kill_old(&[1, 2]).await?;
+    eventually("the wait for the last member", TIMEOUT, async || {
+        let status = status()?;
+        status.contains("has not seen tikv/pd stop on pd-1, so").then_some(()).context(status)
+    })
+    .await?;
+    // From now on, no moment comes in which all old addresses refuse connections.
+    let _silent = std::net::TcpListener::bind(old.url(1).trim_start_matches("http://"))?;
+    old.kill_old(&[0]).await?;
+    eventually("the end of the switch", TIMEOUT, async || {
+        let status = status()?;
+        (!status.contains("SWITCH_")).then_some(()).context(status)
+    })
+    .await?;
     old.cluster.passed().and(ours.passed())
 }
 
@@ -719,7 +759,8 @@ macro_rules! tests_of_mistakes {
             the_only_voter_is_not_replaced_by_its_copy
             a_sealed_learner_brings_back_the_cluster_of_a_lost_voter
             a_learner_notices_that_its_switch_was_abandoned
-            a_busy_peer_port_is_noticed_before_the_fence
+            a_wrong_flag_or_a_busy_peer_port_leaves_tikv_pd_alone
+            members_of_an_adopted_etcd_may_stop_one_after_the_other
             an_adopted_etcd_accepts_no_more_writes
             an_adopted_cluster_goes_back_to_an_empty_tikv_pd_at_the_old_address
             an_adopting_group_stops_once_it_was_given_up_for_lost

@@ -50,6 +50,10 @@ pub async fn there_and_back_in_place(program: Option<PathBuf>) -> Result<()> {
     let (writers, mut numbers) =
         (Writers::start(&urls, LOAD).await?, TimestampClients::start_for_tikv_pd(&urls).await?.paced());
     writers.slow_down(Duration::from_millis(20));
+    // With equal priorities, leadership stays where the steps below expect it.
+    for key in priority_keys(&urls[0]).await? {
+        write_after_fence(&urls[0], &key, Some("3")).await?;
+    }
     abort(&mut sites).await?;
     for round in 0..2 {
         allow(&urls[0]).await?;
@@ -61,6 +65,7 @@ pub async fn there_and_back_in_place(program: Option<PathBuf>) -> Result<()> {
         let store = sites.cluster.prepare_store()?;
         sites.cluster.store(store).start()?;
         sites.cluster.wait_for_stores_up(store + 1).await?;
+        check_priorities(&urls[0]).await?;
         change(&urls[0], round).await?;
         writers.go_on(20).await?;
 
@@ -80,6 +85,7 @@ pub async fn there_and_back_in_place(program: Option<PathBuf>) -> Result<()> {
             })
             .await?;
         }
+        check_priorities(&urls[0]).await?;
         for earlier in 0..=round {
             check_changes(&urls[0], earlier, sites.is_real()).await?;
         }
@@ -94,6 +100,23 @@ pub async fn there_and_back_in_place(program: Option<PathBuf>) -> Result<()> {
     let (refused, log) = (sites.process(2).wait_end(TIMEOUT)?, sites.process(2).log_tail());
     ensure!(!refused.success() && log.contains("it has no permit"), "{refused}: {log}");
     sites.cluster.passed()
+}
+
+/// Both programs store a priority under the ID of its member.
+async fn priority_keys(url: &str) -> Result<Vec<String>> {
+    let group = OldGroup::connect(url).await?;
+    let key = |it: &Member| format!("/pd/{}/member/{}/leader_priority", group.cluster_id(), it.member_id);
+    Ok(group.members().iter().map(key).collect())
+}
+
+async fn check_priorities(url: &str) -> Result<()> {
+    eventually("the priorities", TIMEOUT, async || {
+        for key in priority_keys(url).await? {
+            ensure!(read(url, &key).await?.as_deref() == Some("3"), "{key} is lost");
+        }
+        Ok(())
+    })
+    .await
 }
 
 async fn allow(url: &str) -> Result<()> {

@@ -169,7 +169,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     ensure!(regions.len() == old.regions(), "{} of {} Regions", regions.len(), old.regions());
     ensure!(regions.iter().all(|route| route.leader.is_some()), "{regions:?}");
     ensure!(client.get_all_stores(true).await?.len() == old.stores(), "stores are missing");
-    ensure!(client.alloc_id().await? > last_id, "an ID was given twice");
+    ensure!(client.alloc_id().await? > last_id + 1_000_000, "old volumes would repeat IDs");
     ensure!(client.get_timestamp().await?.version() > last_timestamp.version(), "timestamps went back");
     ensure!(
         old_client.with_deadline(Duration::from_secs(1)).get_timestamp().await.is_err(),

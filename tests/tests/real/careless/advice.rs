@@ -168,9 +168,15 @@ async fn of_members(
         Action::Start(vec![index], Program::TikvPd)
     } else if let Some((_, target)) = find("next: pd-ctl hand-back ").filter(|_| !is_busy) {
         Action::Run(format!("-u {all} hand-back {target}"))
+    } else if find("was interrupted, first run `pd-ctl hand-back --in-place`").is_some() && !is_busy {
+        Action::Run(format!("-u {all} hand-back --in-place"))
     } else if let Some((index, names)) = find("start this program on the data directories of") {
         match others(names) {
-            none if none.is_empty() && has_waited && names_wiped(names) => {
+            none if none.is_empty()
+                && has_waited
+                && names_wiped(names)
+                && names.contains("--accept-loss") =>
+            {
                 Action::Run(format!("-u {} adopt --accept-loss", group.url(index)))
             }
             none if none.is_empty() => return Ok(None),

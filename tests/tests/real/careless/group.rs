@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, ensure};
-use pd_client::old_group::OldGroup;
+use pd_client::old_group::{Holder, OldGroup, members_at};
 use testkit::cluster::{Process, Start, binaries, http, ports};
 use tests::switch::Sites;
 use tokio::time::{sleep, timeout};
@@ -249,24 +249,56 @@ impl Group {
         // Files may vanish while the member runs.
         Command::new("cp").arg("-a").args([&data, &copy]).output()?;
         // A sealed directory belongs to an ordinary member, which may move to other URLs under its name.
-        let name =
-            if keeps_name && etcd_files::seal_of(&copy).is_none() { name } else { "rehearsal".to_owned() };
+        let is_sealed = etcd_files::seal_of(&copy).is_some_and(|note| note.starts_with("sealed-"));
+        let name = if keeps_name && !is_sealed { name } else { "rehearsal".to_owned() };
         self.note(&format!("run a copy of {} as {name}", self.name(index)));
-        let line = format!(
-            "--name {name} --data-dir copy --client-urls {} --peer-urls {}",
-            self.spare[0], self.spare[1]
-        );
-        let (arguments, log) =
-            (line.split(' ').map(str::to_owned).collect(), self.directory().join("copy.log"));
-        let mut process = Process::new(
-            "copy",
-            Start { program: binaries::pd_server()?, arguments, log, directory: self.directory() },
-        );
-        process.start()?;
+        let process = self.start_at_spare_urls(&name, "copy", "")?;
         self.wait(async |_| !process.is_running()).await?;
         process.ensure_no_panic()?;
         drop(process);
         Ok(std::fs::remove_dir_all(copy)?)
+    }
+
+    /// Starts our server on another machine, where it keeps its data in `data_dir`.
+    pub fn start_at_spare_urls(&self, name: &str, data_dir: &str, flags: &str) -> Result<Process> {
+        let [client, peer] = &self.spare;
+        let line =
+            format!("--name {name} --data-dir {data_dir} --client-urls {client} --peer-urls {peer} {flags}");
+        let arguments = line.split_whitespace().map(str::to_owned).collect();
+        let (directory, log) = (self.directory(), self.directory().join(format!("{data_dir}.log")));
+        let mut process =
+            Process::new(name, Start { program: binaries::pd_server()?, arguments, log, directory });
+        process.start()?;
+        Ok(process)
+    }
+
+    /// Points a new member at a tikv/pd, with `--join`, or with `--adopt` although a switch has begun. Neither may
+    /// change that group.
+    pub async fn run_newcomer(&mut self, index: usize, adopts: bool) -> Result<()> {
+        let (url, tls) = (self.url(index), tls::Tls::default());
+        if self.program(index) != Program::TikvPd || !self.runs(index) {
+            return Ok(());
+        }
+        // A command that still runs could remove the fence.
+        let is_idle = !self.output().1;
+        let holder = timeout(STOP_MAX, async { OldGroup::connect(&url).await?.holder().await }).await;
+        let flag = match holder {
+            Ok(Ok(Holder::NewGroup(_))) if adopts && is_idle => "--adopt",
+            Ok(Ok(_)) => "--join",
+            // Without a quorum, it may lead the newcomer to a replaced member, whose group it would really join.
+            Ok(Err(_)) | Err(_) => return Ok(()),
+        };
+
+        self.note(&format!("run a new member with {flag} {url}"));
+        let process = self.start_at_spare_urls("newcomer", "newcomer", &format!("{flag} {url}"))?;
+        self.wait(async |_| !process.is_running()).await?;
+        process.ensure_no_panic()?;
+        drop(process);
+        let members = members_at(&url, &tls).await;
+        ensure!(members.len() <= self.len(), "{flag} has added a member to tikv/pd: {members:?}");
+        // A rejected start usually leaves no directory.
+        let _ = std::fs::remove_dir_all(self.directory().join("newcomer"));
+        Ok(())
     }
 
     pub fn wipe(&mut self, index: usize) -> Result<()> {

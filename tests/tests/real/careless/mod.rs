@@ -2,8 +2,10 @@
 //! failure may need several runs.
 //!
 //! `SEEDS` is the number of runs, `SEED` the first seed, and `JOBS` the number of concurrent runs. The
-//! operator wipes at most one member and restores no old copies, because etcd itself does not survive that.
+//! operator wipes at most one member and restores no old copies, because etcd itself does not survive that. With every
+//! fifth seed, the operator moves to another machine with `--adopt`.
 
+mod adopt;
 mod advice;
 mod group;
 
@@ -53,6 +55,9 @@ fn whatever_the_operator_does_no_promise_is_broken_and_the_advice_leads_to_one_g
 }
 
 async fn run(seed: u64) -> Result<String> {
+    if seed.is_multiple_of(5) {
+        return Box::pin(adopt::run(seed)).await;
+    }
     let members = if seed.is_multiple_of(3) { 5 } else { 3 };
     let (mut random, mut group) = (StdRng::seed_from_u64(seed), Group::start(members).await?);
     let outcome = async {
@@ -91,10 +96,13 @@ async fn act(group: &mut Group, random: &mut StdRng) -> Result<()> {
     match random.random_range(0..100) {
         // Without steps from the manual, a switch would rarely get far.
         0..36 => group.next_step_of_the_manual().await,
-        36..52 => group.restart(&[one], program, kills).await,
+        36..48 => group.restart(&[one], program, kills).await,
+        // The manual's first step replaces this member, and the operator undoes that like an upgrade.
+        48..52 => group.restart(&[0], Program::TikvPd, kills).await,
         52..64 => group.restart(&some, program, kills).await,
         64..70 => group.stop(&some, kills),
-        70..78 => group.start_stopped().await,
+        70..75 => group.start_stopped().await,
+        75..78 => group.run_newcomer(one, kills).await,
         78..81 => group.ctl(&format!("adopt --allow {url}")).map(drop),
         81..86 => group.ctl(&format!("-u {all} hand-back --in-place")).map(drop),
         86..88 => group.ctl(&format!("-u {all} hand-back {url}")).map(drop),

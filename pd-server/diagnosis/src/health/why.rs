@@ -127,7 +127,7 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
         (None, None) if !broken_links.is_empty() => {
             format!("region {id} has replicas that cannot reach each other")
         }
-        (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted, &lines),
+        (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted),
     };
     if let Some(line) =
         load::region_line(&explanation.levels).filter(|_| explanation.is_hot && lost.is_none())
@@ -251,23 +251,25 @@ fn replaced(lost: Option<&Voters>, limit_ms: u64) -> (String, Option<u64>) {
     }
 }
 
+/// Like all summaries, it leaves the reasons to the lines that follow it.
 fn region_summary(
     id: RegionId,
     explanation: &RegionExplanation,
     healthy: bool,
     voters: usize,
     wanted: usize,
-    lines: &[Reason],
 ) -> String {
     let only_holds =
         |r: &Refusal| matches!(r, Refusal::LabelForbids { .. } | Refusal::RecentlyScattered { .. });
     let operator = explanation.operator.as_ref();
-    let last = lines.last().map_or(String::new(), |line| format!(": {}", line.text));
     match operator {
         Some(operator) => {
             let step = (operator.current + 1).min(operator.steps.len());
-            let waits =
-                operator.waits_for.as_ref().map_or(String::new(), |why| format!("; it is waiting: {why}"));
+            let waits = match &operator.waits_for {
+                Some(why) if explanation.now.contains(why) => "; it is waiting".to_owned(),
+                Some(why) => format!("; it is waiting: {why}"),
+                None => String::new(),
+            };
             let (cause, steps) = (operator.cause, operator.steps.len());
             format!("region {id}: {cause} is under way, step {step} of {steps}{waits}")
         }
@@ -281,16 +283,16 @@ fn region_summary(
         }
         None if healthy => {
             format!(
-                "region {id} is healthy: {voters} of {wanted} replicas. One will move to a better location{last}"
+                "region {id} is healthy: {voters} of {wanted} replicas. One will move to a better location"
             )
         }
         None if explanation.is_healthy => {
-            format!("region {id} has an unhealthy replica, but a repair is not due yet{last}")
+            format!("region {id} has an unhealthy replica, but a repair is not due yet")
         }
         None if explanation.now.is_empty() => {
             format!("region {id} needs a repair and is waiting for its turn")
         }
-        None => format!("region {id} needs a repair, but it cannot start{last}"),
+        None => format!("region {id} needs a repair, but it cannot start"),
     }
 }
 
@@ -382,9 +384,6 @@ pub fn store(
     }
     let exclusion = explanation.exclusion.as_ref().filter(|_| explanation.refuses_peers.is_empty());
     lines.extend(exclusion.map(reason));
-    // The summary quotes the first of the lines so far, so the load, which is seldom a problem, stays out of
-    // it.
-    let about_load = lines.len();
     lines.extend(load::store_line(&explanation.levels, &explanation.verdict));
     // The whole response is about this store, so its lines need no link to it.
     for line in lines.iter_mut().filter(|line| line.subject == Some(Subject::Store(id.0))) {
@@ -420,13 +419,7 @@ pub fn store(
     Why {
         as_of_ms: wall_ms,
         subject: Subject::Store(id.0),
-        summary: store_summary(
-            &explanation,
-            &surveyed,
-            (drain.as_ref(), without_tombstone),
-            is_stuck,
-            &lines[..about_load],
-        ),
+        summary: store_summary(&explanation, &surveyed, (drain.as_ref(), without_tombstone), is_stuck),
         healthy,
         may_take: None,
         lines,
@@ -473,16 +466,12 @@ fn store_summary(
     surveyed: &SurveyStore,
     (drain, without_tombstone): (Option<&Drain>, Option<&FailedTombstone>),
     is_stuck: bool,
-    lines: &[Reason],
 ) -> String {
     let summary = explanation.summary;
     let id = summary.store;
     let holds = count(summary.region_count, "replica");
-    if let Some(without_tombstone) = without_tombstone {
-        return format!(
-            "the drain of store {id} is stuck although no replica is left: {}",
-            without_tombstone.reported()
-        );
+    if without_tombstone.is_some() {
+        return format!("the drain of store {id} is stuck although no replica is left");
     }
     if drain.is_some_and(|drain| drain.unconfirmed.is_some()) {
         return format!("no known region has a replica on store {id}, but it is not a tombstone yet");
@@ -506,14 +495,13 @@ fn store_summary(
         return format!("store {id} {} and holds {holds}", problem.words());
     }
     match (explanation.refuses_peers.first(), explanation.target_size_bytes) {
-        (Some(refusal), _) => format!("store {id} holds {holds} and cannot accept more: {refusal}"),
+        (Some(_), _) => format!("store {id} holds {holds} and cannot accept more"),
         (None, Some(target)) => {
             let held = bytes(summary.region_size_bytes);
-            let why = lines.first().map_or(String::new(), |line| format!("; {}", line.text));
-            format!("store {id} holds {holds}, {held} of its target size of {}{why}", bytes(target))
+            format!("store {id} holds {holds}, {held} of its target size of {}", bytes(target))
         }
         (None, None) => match &explanation.exclusion {
-            Some(refusal) => format!("store {id} holds {holds}, and balancing gives it none: {refusal}"),
+            Some(_) => format!("store {id} holds {holds}, and balancing gives it none"),
             None => format!("store {id} holds {holds}, and no region's placement rules ask for more on it"),
         },
     }

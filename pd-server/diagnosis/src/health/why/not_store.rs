@@ -28,19 +28,10 @@ pub fn explain(region: Why, view: &RegionView, fit: &StoreFit) -> Why {
 
 fn summary(of: &str, fit: &StoreFit) -> String {
     let store = fit.store;
-    let more = |all: &[Refusal]| match all.len() - 1 {
-        0 => String::new(),
-        more => format!(", and {more} more"),
-    };
     match (&fit.refuses[..], &fit.waits[..]) {
         ([Refusal::HoldsReplica(_), ..], _) => format!("store {store} holds a replica of {of} already"),
-        ([first, ..], _) => format!("store {store} gets no replica of {of}: {first}{}", more(&fit.refuses)),
-        ([], [first, ..]) => {
-            format!(
-                "store {store} can accept a replica of {of}, but none can be added now: {first}{}",
-                more(&fit.waits)
-            )
-        }
+        ([_, ..], _) => format!("store {store} gets no replica of {of}"),
+        ([], [_, ..]) => format!("store {store} can accept a replica of {of}, but none can be added now"),
         ([], []) if fit.chosen.is_some_and(|chosen| chosen.store == store) => {
             format!("store {store} is where the next replica of {of} goes")
         }

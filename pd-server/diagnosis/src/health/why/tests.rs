@@ -70,6 +70,11 @@ fn store_why(planner: &Planner, now: Time, id: u64) -> Why {
     store(StoreFacts::ask(planner, now, StoreId(id)).unwrap(), None, &[], 1_000_000 + now.0)
 }
 
+/// True if a line has this text, and the summary does not repeat it.
+fn has_line(why: &Why, text: &str) -> bool {
+    why.lines.iter().any(|line| line.text.contains(text)) && !why.summary.contains(text)
+}
+
 #[test]
 fn the_load_of_a_store_is_compared_with_its_share() {
     let mut planner = planner();
@@ -111,7 +116,8 @@ fn a_store_without_the_location_label_is_told_which_one_it_lacks() {
     }
     planner.tick(Time(0));
     let why = store_why(&planner, Time(0), 4);
-    assert!(why.summary.contains("balancing gives it none: store 4 has no zone label"), "{why:?}");
+    assert!(why.summary.ends_with("balancing gives it none"), "{why:?}");
+    assert!(has_line(&why, "store 4 has no zone label"), "{why:?}");
     assert_eq!(why.next[0], "pd-ctl store label 4 zone=VALUE");
 }
 
@@ -320,7 +326,8 @@ fn a_repair_without_a_place_gives_the_planner_s_chain() {
     let kinds: Vec<&str> = why.lines.iter().filter_map(|line| line.kind.as_deref()).collect();
     assert_eq!(kinds.last(), Some(&"NoTarget"), "{why:?}");
     assert!(kinds.contains(&"HoldsReplica"));
-    assert!(why.summary.contains("needs a repair, but it cannot start: no store can take a replica"));
+    assert_eq!(why.summary, "region 7 needs a repair, but it cannot start");
+    assert!(has_line(&why, "no store can take a replica"), "{why:?}");
     assert!(why.kept.iter().any(|kept| kept.kind.as_deref() == Some("NoTarget") && kept.at_ms.is_some()));
 }
 
@@ -347,11 +354,8 @@ fn a_full_store_gets_no_more_by_number_and_limit() {
     let why = store_why(&planner, Time(1), 2);
     assert_eq!(why.lines[0].kind.as_deref(), Some("LowSpace"));
     assert_eq!((why.lines[0].number, why.lines[0].limit), (Some(1_000), Some(800)));
-    assert!(
-        why.summary.starts_with("store 2 holds 1 replica and cannot accept more: store 2 uses"),
-        "{}",
-        why.summary
-    );
+    assert_eq!(why.summary, "store 2 holds 1 replica and cannot accept more");
+    assert!(has_line(&why, "store 2 uses"), "{why:?}");
 }
 
 #[test]
@@ -406,7 +410,7 @@ fn an_empty_store_waits_for_its_tombstone_and_says_why_it_cannot_be_written() {
     let facts = StoreFacts::ask(&planner, Time(90_000), StoreId(4)).unwrap();
     let why = store(facts, Some(&without_tombstone), &[], 1_000_001);
     let reported = "the change to tombstone failed 6 times, most recently with: state on disk: no space left";
-    assert_eq!(why.summary, format!("the drain of store 4 is stuck although no replica is left: {reported}"));
+    assert_eq!(why.summary, "the drain of store 4 is stuck although no replica is left");
     assert_eq!(
         (why.lines[1].text.as_str(), why.healthy),
         (&*format!("{reported}; the first failure was 1 m ago"), false)
@@ -492,7 +496,8 @@ fn the_reason_why_a_store_gets_no_replica_is_reported() {
     };
     planner.handle_store_heartbeat(now, stats).unwrap();
     let full = why_not(&planner, now, 4);
-    assert_eq!(full.summary, "store 4 gets no replica of region 7: store 4 is busy, and 1 more");
+    assert_eq!(full.summary, "store 4 gets no replica of region 7");
+    assert!(has_line(&full, "store 4 is busy"), "{full:?}");
     assert_eq!(full.lines[1].kind.as_deref(), Some("LowSpace"), "{:?}", full.lines);
     assert_eq!(full.next[0], "pd-ctl why store 4");
     assert!(region_why(&planner, now).may_take.is_none());
@@ -508,11 +513,8 @@ fn another_store_is_chosen_first() {
     }
     beat_all(&mut planner, &[1, 2, 4, 5], now);
     let waits = why_not(&planner, now, 5);
-    assert!(
-        waits
-            .summary
-            .starts_with("store 5 can accept a replica of region 7, but none can be added now: 0 operators")
-    );
+    assert_eq!(waits.summary, "store 5 can accept a replica of region 7, but none can be added now");
+    assert!(has_line(&waits, "0 operators"), "{waits:?}");
     let chosen = waits.lines.last().unwrap();
     assert!(
         chosen.text.starts_with("store 4 is chosen first, because it holds less for its weight"),
@@ -543,7 +545,7 @@ fn a_replica_that_no_rule_allows_is_not_said_to_be_on_a_store_that_is_being_remo
         with_zone_rules(&[("lead", leader, "a"), ("follow-a", follower, "a"), ("follow-c", follower, "c")]);
     let why = region_why(&planner, Time(1));
     assert!(!format!("{why:?}").contains("being removed"), "{why:?}");
-    assert!(why.summary.ends_with("rule pd/follow-a needs another store with zone=a"), "{}", why.summary);
+    assert!(has_line(&why, "rule pd/follow-a needs another store with zone=a"), "{why:?}");
     let misplaced = &why.region.unwrap().peers[1];
     assert!(
         misplaced.fit.ends_with("its store fits no placement rule that needs a replica"),
@@ -555,8 +557,8 @@ fn a_replica_that_no_rule_allows_is_not_said_to_be_on_a_store_that_is_being_remo
     let meta = StoreMeta { id: StoreId(4), node_state: NodeState::Serving, labels };
     planner.handle_store_meta(Time(1), meta).unwrap();
     beat(&mut planner, 4, Time(1), 1 << 39);
-    let reported = "store 4 gets no replica of region 7: placement rule pd/follow-a does not allow store 4";
-    assert_eq!(why_not(&planner, Time(1), 4).summary, reported);
+    let why = why_not(&planner, Time(1), 4);
+    assert!(has_line(&why, "placement rule pd/follow-a does not allow store 4"), "{why:?}");
 }
 
 #[test]

@@ -13,8 +13,12 @@ use crate::health::reason::reason;
 const NEIGHBOURS: usize = 8;
 /// A Region is hot from this many times the median of its neighbours,
 const HOT_RATIO: f32 = 10.0;
+/// or from this part of a store's share in percent,
+const HOT_PERCENT: u64 = 50;
 /// but only from these written bytes, read bytes or queries per second.
 const HOT_RATES_MIN: [f32; 3] = [65_536.0, 65_536.0, 100.0];
+/// Below this ratio, the neighbours are about as busy.
+const BUSY_RATIO: f32 = 2.0;
 /// From this ratio, the exact one says nothing more.
 const IDLE_RATIO: f32 = 1_000.0;
 
@@ -23,6 +27,8 @@ const IDLE_RATIO: f32 = 1_000.0;
 pub struct LoadFacts {
     region: [f32; 3],
     neighbours: [f32; 3],
+    /// Whether the Region alone has much of its store's share.
+    is_heavy: [bool; 3],
     is_worth_moving: bool,
 }
 
@@ -113,7 +119,13 @@ impl LoadFacts {
             around.sort_by(|a, b| a[measure].total_cmp(&b[measure]));
             around.get(around.len() / 2).map_or(0.0, |rates| rates[measure])
         };
+        let hot = facts.map(|it| &it.explanation).filter(|it| it.is_hot);
+        let levels = hot.map_or(&[][..], |it| it.levels.as_slice());
+        let has_much = |kind: WorkKind| levels.iter().any(|it| it.kind == kind && it.percent >= HOT_PERCENT);
+        let [writes, reads, write_queries] =
+            [WorkKind::Writes, WorkKind::Reads, WorkKind::WriteQueries].map(has_much);
         LoadFacts {
+            is_heavy: [writes, reads, reads || write_queries],
             region: reader.region_ref_by_id(region.meta.id, |it| it.rates(now)).unwrap_or_default(),
             neighbours: [0, 1, 2].map(median),
             is_worth_moving: facts.is_some_and(|it| it.explanation.is_worth_moving),
@@ -126,8 +138,10 @@ impl LoadFacts {
         if let Some(region) = &mut why.region {
             region.load = Some(to_api(self.region));
         }
-        let is_hot =
-            |at: &usize| self.region[*at] >= HOT_RATES_MIN[*at].max(HOT_RATIO * self.neighbours[*at]);
+        let is_hot = |&at: &usize| {
+            let stands_out = self.region[at] >= HOT_RATIO * self.neighbours[at];
+            self.region[at] >= HOT_RATES_MIN[at] && (stands_out || self.is_heavy[at])
+        };
         let Some(measure) = (0..3).find(is_hot) else { return };
         let (id, rate) = (view.meta.id, self.region[measure]);
         let mut load = match measure {
@@ -138,6 +152,7 @@ impl LoadFacts {
         load += &match self.neighbours[measure] {
             0.0 => ", while its neighbours are idle".to_owned(),
             usual if rate / usual >= IDLE_RATIO => ", while its neighbours are almost idle".to_owned(),
+            usual if rate / usual < BUSY_RATIO => ", and its neighbours are busy too".to_owned(),
             usual => format!(", {} times as much as its neighbours", grouped((rate / usual) as u64)),
         };
         let moving = if self.is_worth_moving {

@@ -104,6 +104,35 @@ fn the_load_of_a_store_is_compared_with_its_share() {
 }
 
 #[test]
+fn a_region_with_much_of_its_store_s_share_is_hot_among_busy_neighbours() {
+    let (mut planner, now) = (planner(), Time(1_000));
+    let mut halves = [report(), report()];
+    (halves[0].meta.end_key, halves[1].meta.start_key) = ("m".into(), "m".into());
+    halves[1].meta.id = RegionId(8);
+    halves[1].meta.peers.iter_mut().for_each(|peer| peer.id.0 += 10);
+    halves[1].leader = halves[1].meta.peers[0];
+    for half in &mut halves {
+        (half.meta.epoch.version, half.flow.bytes_read, half.interval_s) = (2, 320 << 20, 10);
+        planner.handle_region_heartbeat(now, half).unwrap();
+    }
+    let view = planner.reader().get_by_id(RegionId(7)).unwrap();
+    let with_share = |percent| {
+        let mut facts = RegionFacts::ask(&planner, now, &view).unwrap();
+        let kind = scheduler::WorkKind::Reads;
+        let level = scheduler::LoadLevel { store: StoreId(1), kind, percent, is_limited: false };
+        (facts.explanation.is_hot, facts.explanation.levels) = (true, vec![level]);
+        let load = load::LoadFacts::ask(&planner, now, &view, Some(&facts));
+        let mut why = region(facts, &view, 1_001_000);
+        load.add_to(&mut why, &view, false);
+        why
+    };
+    assert!(with_share(10).summary.ends_with("nothing to do"));
+    let why = with_share(307);
+    assert_eq!(why.summary, "region 7 is healthy: 3 of 3 replicas, but it is hot");
+    assert!(has_line(&why, "it reads 32 MiB/s, and its neighbours are busy too"), "{why:?}");
+}
+
+#[test]
 fn a_store_without_the_location_label_is_told_which_one_it_lacks() {
     let mut planner = planner();
     planner.handle_config(Time(0), Config { location_labels: vec!["zone".to_owned()], ..Config::default() });

@@ -24,6 +24,9 @@ pub struct HeatMap {
     pub key_texts: Vec<String>,
     /// The table in which each row starts, or null.
     pub tables: Vec<Option<String>>,
+    /// The index in which each row lies entirely, or null.
+    #[serde(default)]
+    pub indexes: Vec<Option<String>>,
     /// The load per Region in each cell, row after row: that of one of the hottest Regions, or else the mean
     /// of a range.
     pub cells: HeatLane,
@@ -41,7 +44,7 @@ pub struct HotRegion {
     pub start_hex: String,
     /// Its keys, decoded for people.
     pub keys_text: String,
-    /// Its table, such as `shop.orders`, or `shop.orders or later tables` if it reaches beyond that.
+    /// Its table, such as `shop.orders`, or `shop.orders or later tables` if it is known to hold others too.
     pub table: Option<String>,
     /// Its load, in the unit of the cells.
     pub rate: f64,

@@ -63,7 +63,7 @@ pub use snapshot_file::{RESTORED_FILE, SnapshotEncoder, SnapshotHead, SnapshotRe
 pub use stats::{Figure, Stats};
 pub use stop::{Hold, HoldList, HoldRequest, StopCheck};
 pub use store::{LimitRow, Liveness, NodeState, StoreList, StoreRow, StoreState};
-pub use table::TableRange;
+pub use table::{TableList, TablePart, TableRange, TableRow, TableStore, TableTotals, WhyTable};
 pub use view::View;
 pub use why::{Reason, Why, WhyLimit, WhyLoad, WhyOperator, WhyPeer, WhyRegion, WhyStore};
 

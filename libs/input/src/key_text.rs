@@ -56,6 +56,12 @@ impl Table {
         self.key_with(b"_r")
     }
 
+    /// The key at which one of its indexes begins.
+    #[must_use]
+    pub fn index_key(self, index: i64) -> Vec<u8> {
+        self.key_with(&[&b"_i"[..], &(index.cast_unsigned() ^ SIGN).to_be_bytes()[..]].concat())
+    }
+
     fn key_with(self, suffix: &[u8]) -> Vec<u8> {
         let mut key = Vec::new();
         if let Some(keyspace) = self.keyspace {
@@ -210,6 +216,14 @@ pub fn is_row(key: &[u8]) -> bool {
     matches!(split_table(&decode(key).1), Some((_, [b'_', b'r', ..])))
 }
 
+/// The ID of the index that the key belongs to.
+#[must_use]
+pub fn index_of(key: &[u8]) -> Option<i64> {
+    let (_, key) = decode(key);
+    let (_, rest) = split_table(&key)?;
+    split_integer(rest.strip_prefix(b"_i")?).map(|(id, _)| id & INDEX_ID_BITS)
+}
+
 fn in_keyspace(keyspace: Option<u32>, text: String) -> String {
     keyspace.map(|keyspace| format!("keyspace {keyspace}, {text}")).unwrap_or(text)
 }
@@ -286,6 +300,8 @@ mod tests {
         assert_eq!(text(&key(b"", b"_r", 175_000_000)), "table 118, row 175000000");
         assert_eq!(text(&key(b"", b"_r", -5)), "table 118, row -5");
         assert_eq!(text(&key(b"", b"_i", 1)), "table 118, index 1");
+        assert_eq!(ORDERS.index_key(1), key(b"", b"_i", 1));
+        assert_eq!([index_of(&ORDERS.index_key(1)), index_of(&ORDERS.rows_key())], [Some(1), None]);
         assert_eq!(text(&key(b"x\0\0\x07", b"_r", 9)), "keyspace 7, table 118, row 9");
         assert_eq!(text(&encode(b"r\0\x01\0")), "keyspace 256");
         let of_keyspace = Table { keyspace: Some(7), id: 118 };

@@ -1,4 +1,4 @@
-//! Explains a cluster to people: its [`health`], the list of [`events`], the [`heat_map`] and the names of
+//! Explains a cluster to people: its [`health`], the list of [`events`], the [`heat_map`] and TiDB's
 //! [`tables`].
 //!
 //! This crate does not know gRPC calls or HTTP routes.

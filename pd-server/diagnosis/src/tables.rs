@@ -1,5 +1,11 @@
 //! The names of TiDB's tables. PD asks the status port of a TiDB for those that somebody is looking at, and
-//! shows their numbers if none responds.
+//! shows their numbers if none responds. [`list`] ranks the tables, and [`why`] explains one.
+
+pub mod list;
+mod sum;
+#[cfg(test)]
+mod tests;
+pub mod why;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +17,7 @@ use http::StatusCode;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use input::key_text::{Style, Table};
+use input::key_text::{Style, Table, index_of};
 use parking_lot::Mutex;
 use pd_kv::redaction::user_data;
 use pd_kv::state::{KeyRange, Kv, PageLimit};
@@ -39,6 +45,8 @@ const SYSTEM_DATABASES: [&str; 5] =
     ["mysql", "sys", "information_schema", "performance_schema", "metrics_schema"];
 /// TiDB's own limit for an identifier, in characters.
 const NAME_MAX: usize = 64;
+/// TiDB leaves gaps between table IDs, so this many are tried to find the next table.
+const NEXT_IDS: i64 = 2;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -61,16 +69,27 @@ type Known = (Option<Arc<Named>>, Instant);
 pub struct Names(BTreeMap<Table, Arc<Named>>);
 
 struct Named {
+    /// The name of a partition includes its own.
     table: String,
-    indexes: BTreeMap<i64, String>,
+    info: Arc<TableInfo>,
 }
 
-/// A table that was found by its name.
-pub struct Found {
-    /// Such as `shop.orders`.
-    pub name: String,
-    /// Its first and its last partition, or itself twice.
-    pub ends: [Table; 2],
+/// A table with all its partitions.
+#[derive(Debug, PartialEq, Eq)]
+pub struct TableInfo {
+    table: Table,
+    /// Such as `shop.orders`. `None` if no TiDB knows the table.
+    pub name: Option<String>,
+    partitions: BTreeSet<i64>,
+    pub indexes: BTreeMap<i64, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Rows,
+    Index(i64),
+    /// Possibly several of the others.
+    Mixed,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -126,30 +145,118 @@ impl Identifier {
     }
 }
 
+impl Definition {
+    fn info(&self, keyspace: Option<u32>, database: &str) -> TableInfo {
+        TableInfo {
+            table: Table { keyspace, id: self.id },
+            name: Some(format!("{database}.{}", self.name.text())),
+            partitions: self.partition.iter().flat_map(|all| &all.definitions).map(|it| it.id).collect(),
+            indexes: self.index_info.iter().flatten().map(|it| (it.id, it.idx_name.text())).collect(),
+        }
+    }
+}
+
+impl TableInfo {
+    fn unknown(table: Table) -> Self {
+        Self { table, name: None, partitions: BTreeSet::new(), indexes: BTreeMap::new() }
+    }
+
+    /// Its first and its last partition, or itself twice.
+    pub fn ends(&self) -> [Table; 2] {
+        [self.partitions.first(), self.partitions.last()]
+            .map(|id| Table { id: id.copied().unwrap_or(self.table.id), ..self.table })
+    }
+
+    /// All IDs under which it has keys. A partitioned table keeps its global indexes under its own.
+    fn ids(&self) -> impl Iterator<Item = Table> {
+        let own = (!self.partitions.contains(&self.table.id)).then_some(self.table.id);
+        let keyspace = self.table.keyspace;
+        own.into_iter().chain(self.partitions.iter().copied()).map(move |id| Table { keyspace, id })
+    }
+
+    /// The part that holds a key range, which starts in `table`: this table, or one of its partitions.
+    fn part(&self, table: Table, start: &[u8], end: &[u8]) -> Part {
+        let (rows, is_known) = (table.rows_key(), self.name.is_some());
+        if start >= &rows[..] {
+            return Part::Rows;
+        }
+        let Some(index) = index_of(start).or_else(|| self.indexes.keys().next().copied()) else {
+            return if is_known { Part::Rows } else { Part::Mixed };
+        };
+        let after = match self.indexes.keys().find(|id| **id > index) {
+            Some(next) => table.index_key(*next),
+            None if is_known => rows,
+            None => table.index_key(index.saturating_add(1)),
+        };
+        if !end.is_empty() && end <= &after[..] { Part::Index(index) } else { Part::Mixed }
+    }
+
+    fn index_name(&self, id: i64) -> String {
+        self.indexes.get(&id).cloned().unwrap_or_else(|| id.to_string())
+    }
+}
+
+/// The first keys of the next table IDs that a Region reaches. [`Names::of_region`] needs their names.
+pub(crate) fn next_tables(start: &[u8], end: &[u8]) -> Vec<Vec<u8>> {
+    let Some(table) = Table::of(start) else { return Vec::new() };
+    let keys = (1..=NEXT_IDS).map(|step| Table { id: table.id.saturating_add(step), ..table }.start_key());
+    keys.filter(|key| end.is_empty() || &key[..] < end).collect()
+}
+
 impl Names {
     /// Passes `write` the style for texts of this server: with these names, and redacted if that is
     /// configured.
     pub fn text<T>(&self, write: impl FnOnce(Style<'_>) -> T) -> T {
         write(Style {
             name: &|table| Some(self.0.get(&table)?.table.clone()),
-            index: &|table, id| self.0.get(&table)?.indexes.get(&id).cloned(),
+            index: &|table, id| self.0.get(&table)?.info.indexes.get(&id).cloned(),
             user_data: &|text| user_data(text).into_owned(),
         })
     }
 
-    pub fn indexes(&self, table: Table) -> BTreeMap<i64, String> {
-        self.0.get(&table).map(|named| named.indexes.clone()).unwrap_or_default()
+    /// The table with this ID, or the one that has such a partition.
+    pub fn info(&self, table: Table) -> Arc<TableInfo> {
+        let known = self.0.get(&table).map(|named| Arc::clone(&named.info));
+        known.unwrap_or_else(|| Arc::new(TableInfo::unknown(table)))
     }
 
-    /// The table of a Region. One that reaches beyond it does not show which table has its load.
+    /// The table of a Region. One that holds several does not show which of them has its load.
     pub fn of_region(&self, start: &[u8], end: &[u8]) -> Option<String> {
-        let (name, after) = (self.table(start)?, Table::of(start)?.end_key());
-        Some(if end.is_empty() || end > &after[..] { format!("{name} or later tables") } else { name })
+        let name = self.table(start)?;
+        Some(if self.has_later_tables(start, end) { format!("{name} or later tables") } else { name })
+    }
+
+    /// True if a Region ends inside a later table, or if TiDB knows one of its [`next_tables`]. To reach
+    /// beyond its table proves nothing, because the last Region of a table also covers the unused IDs.
+    fn has_later_tables(&self, start: &[u8], end: &[u8]) -> bool {
+        let ends_inside =
+            Table::of(end).is_some_and(|it| Some(it) != Table::of(start) && it.start_key() != end);
+        let next = next_tables(start, end);
+        ends_inside || next.iter().filter_map(|key| Table::of(key)).any(|table| self.0.contains_key(&table))
+    }
+
+    /// The index that holds the whole key range.
+    pub fn index(&self, start: &[u8], end: &[u8]) -> Option<String> {
+        let table = Table::of(start)?;
+        let info = self.info(table);
+        match info.part(table, start, end) {
+            Part::Index(id) => Some(info.index_name(id)),
+            Part::Rows | Part::Mixed => None,
+        }
     }
 
     /// The table that a key belongs to.
     pub fn table(&self, key: &[u8]) -> Option<String> {
         Table::of(key).map(|table| self.text(|style| style.table(table)))
+    }
+}
+
+impl Named {
+    /// All partitions of a table share one list of them, because there can be thousands.
+    fn sharing(self, known: &BTreeMap<Table, Known>) -> Named {
+        let of_others = self.info.ids().filter_map(|table| known.get(&table)?.0.as_ref());
+        let same = of_others.map(|other| &other.info).find(|info| **info == self.info).cloned();
+        Named { table: self.table, info: same.unwrap_or(self.info) }
     }
 }
 
@@ -190,7 +297,7 @@ impl TableNames {
         keyspace: Option<u32>,
         database: Option<&str>,
         table: &str,
-    ) -> Result<Vec<Found>, NoTidb> {
+    ) -> Result<Vec<TableInfo>, NoTidb> {
         let servers = self.0.servers(keyspace).await;
         let databases: Vec<String> = match database {
             Some(database) => vec![database.to_owned()],
@@ -215,15 +322,12 @@ impl Shared {
         keyspace: Option<u32>,
         database: &str,
         table: &str,
-    ) -> Result<Option<Found>, NoTidb> {
+    ) -> Result<Option<TableInfo>, NoTidb> {
         let escaped = |name: &str| {
             url::form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
         };
         let path = format!("/schema/{}/{}", escaped(database), escaped(table));
-        let Some(found) = self.get::<Definition>(servers, &path).await? else { return Ok(None) };
-        let ids = || found.partition.iter().flat_map(|all| &all.definitions).map(|partition| partition.id);
-        let ends = [ids().min(), ids().max()].map(|id| Table { keyspace, id: id.unwrap_or(found.id) });
-        Ok(Some(Found { name: format!("{database}.{}", found.name.text()), ends }))
+        Ok(self.get::<Definition>(servers, &path).await?.map(|found| found.info(keyspace, database)))
     }
 
     fn expired(&self, tables: &BTreeSet<Table>) -> Vec<Table> {
@@ -256,37 +360,28 @@ impl Shared {
         let _ = tokio::spawn(work).await;
     }
 
-    fn keep(&self, table: Table, name: Result<Option<Arc<Named>>, NoTidb>) {
+    fn keep(&self, table: Table, name: Result<Option<Named>, NoTidb>) {
         let mut known = self.known.lock();
         let fresh = if matches!(name, Ok(Some(_))) { FRESH } else { FRESH / 10 };
         // TiDB fails together with the stores, which is when names are needed most.
-        let name = name.ok().flatten().or_else(|| known.remove(&table)?.0);
+        let name = name.ok().flatten().map(|named| Arc::new(named.sharing(&known)));
+        let name = name.or_else(|| known.remove(&table)?.0);
         if known.len() >= KEPT_MAX {
             known.clear();
         }
         known.insert(table, (name, Instant::now() + fresh));
     }
 
-    async fn name(&self, servers: &[String], table: Table) -> Result<Option<Arc<Named>>, NoTidb> {
+    async fn name(&self, servers: &[String], table: Table) -> Result<Option<Named>, NoTidb> {
         let found = self.get::<TableOfDatabase>(servers, &format!("/db-table/{}", table.id)).await?;
         Ok(found.map(|TableOfDatabase { db_info, table_info }| {
             let mut partitions = table_info.partition.iter().flat_map(|all| &all.definitions);
             let partition =
                 partitions.find(|it| it.id == table.id).map(|it| format!(" (partition {})", it.name.text()));
-            Arc::new(Named {
-                table: format!(
-                    "{}.{}{}",
-                    db_info.db_name.text(),
-                    table_info.name.text(),
-                    partition.unwrap_or_default()
-                ),
-                indexes: table_info
-                    .index_info
-                    .iter()
-                    .flatten()
-                    .map(|it| (it.id, it.idx_name.text()))
-                    .collect(),
-            })
+            let info = table_info.info(table.keyspace, &db_info.db_name.text());
+            let name =
+                format!("{}{}", info.name.as_deref().unwrap_or_default(), partition.unwrap_or_default());
+            Named { table: name, info: Arc::new(info) }
         }))
     }
 

@@ -255,7 +255,8 @@ impl PlacementRules {
     }
 
     /// Group and ID of each rule that applies to some keys of the range, in the order in which they apply.
-    pub(crate) fn names_within(&self, start_key: &[u8], end_key: &[u8]) -> Vec<(&str, &str)> {
+    #[must_use]
+    pub fn names_within(&self, start_key: &[u8], end_key: &[u8]) -> Vec<(&str, &str)> {
         let first = self.segments.at(start_key);
         let later = self.segments.after(start_key);
         let later = later.take_while(|(key, _)| end_key.is_empty() || key.as_ref() < end_key);

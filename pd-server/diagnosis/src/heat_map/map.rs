@@ -10,7 +10,7 @@ use pd_kv::state::{KeyRange, Kv, KvError};
 use scheduler::{HeatBand, HeatMeasure, RegionId, StoreId};
 
 use super::{MINUTE_MS, column, key};
-use crate::tables::TableNames;
+use crate::tables::{TableNames, next_tables};
 
 pub const MEASURES: [(&str, HeatMeasure); 3] = [
     ("write", HeatMeasure::WrittenBytes),
@@ -62,9 +62,14 @@ pub async fn map(kv: &Kv, keys: &Keys, tables: &TableNames, query: HeatQuery) ->
         Ok(asked.grid(&values))
     };
     let Grid { starts, cells, hottest } = kv.off_thread(read).await?;
-    let names = tables
-        .of_keys(hottest.iter().flat_map(|peak| &peak.keys).chain(&starts).cloned().collect::<Vec<_>>())
-        .await;
+    let mut named: Vec<Bytes> = Vec::new();
+    for Peak { keys: [start, end], .. } in &hottest {
+        named.extend([start.clone(), end.clone()]);
+        named.extend(next_tables(start, end).into_iter().map(Bytes::from));
+    }
+    named.extend_from_slice(&starts);
+    let names = tables.of_keys(named).await;
+    let ends = starts.iter().skip(1).chain([&query.end]);
     let hot = |Peak { region: (region, store), keys: [start, end], rate, at_ms }| HotRegion {
         region: region.0,
         store: store.0,
@@ -87,6 +92,7 @@ pub async fn map(kv: &Kv, keys: &Keys, tables: &TableNames, query: HeatQuery) ->
             starts.iter().map(|key| style.key(key)).chain([style.end_key(&query.end)]).collect()
         }),
         tables: starts.iter().map(|key| names.table(key)).collect(),
+        indexes: starts.iter().zip(ends).map(|(start, end)| names.index(start, end)).collect(),
         cells: HeatLane::of(unit, cells.into_iter().map(f64::from)),
         hottest: hottest.into_iter().map(hot).collect(),
     })

@@ -1,20 +1,27 @@
-//! Finds the keys of a table of TiDB.
+//! TiDB's tables: their keys, their ranking, and the explanation of one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, TableRange};
+use api::{ApiError, TableList, TableRange, WhyTable};
 use axum::extract::{RawQuery, State};
 use dashboard::response;
 use input::key_text::Table;
-use pd_diagnosis::tables::{Found, TableNames};
+use pd_diagnosis::health::HealthMonitor;
+use pd_diagnosis::tables::list::TableSums;
+use pd_diagnosis::tables::why::{RULES_MAX, TableFacts};
+use pd_diagnosis::tables::{TableInfo, TableNames};
 use pd_front::Need::Read;
-use pd_front::Responder::Local;
+use pd_front::Responder::{Leader, Local};
+use pd_kv::wall_clock::now_ms;
+use scheduler::PlacementRule;
 use tokio::time::timeout;
 
+use super::admission::{QUERY_TIMEOUT, admitted};
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
-use crate::routing::Route;
+use crate::routing::{Route, Session};
 
 /// Keyspace IDs have three bytes.
 const KEYSPACE_MAX: usize = (1 << 24) - 1;
@@ -24,7 +31,17 @@ const CANDIDATES_MAX: usize = 5;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(7);
 
 pub fn routes() -> Vec<Route> {
-    vec![Route::get("/pd/api/v2/table", Read, Local, table).documented(annotation!(table))]
+    vec![
+        Route::get("/pd/api/v2/table", Read, Local, table).documented(annotation!(table)),
+        Route::get("/pd/api/v2/tables", Read, Leader, list_tables).documented(annotation!(list_tables)),
+        Route::get("/pd/api/v2/why/table", Read, Leader, why_table).documented(annotation!(why_table)),
+    ]
+}
+
+/// A table as a request names it.
+enum Asked {
+    Id(Table),
+    Found(TableInfo),
 }
 
 /// The key range of a table. Only a name needs a running TiDB.
@@ -43,25 +60,111 @@ pub fn routes() -> Vec<Route> {
     )
 )]
 async fn table(State(tables): State<TableNames>, RawQuery(query): RawQuery) -> V2Result {
-    let given = Parameters::parse(query.as_deref(), &["name", "keyspace"])?;
-    let keyspace = given.integer("keyspace", 0, KEYSPACE_MAX)?.map(|id| id as u32);
-    let name = given.get("name").unwrap_or_default().trim();
-    let number =
-        name.trim_start_matches("table ").trim_start_matches("t_").parse().ok().filter(|id| *id >= 0);
-    let (name, [first, last]) = match number {
-        Some(id) => (None, [Table { keyspace, id }; 2]),
-        None => by_name(&tables, keyspace, name).await.map(|found| (Some(found.name), found.ends))?,
+    let (name, [first, last]) = match asked(&tables, query.as_deref()).await? {
+        Asked::Id(table) => (None, [table; 2]),
+        Asked::Found(info) => (info.name.clone(), info.ends()),
     };
     let names = tables.of_keys([first.start_key()]).await;
     Ok(response::json(&TableRange {
         name: name.unwrap_or_else(|| names.text(|style| style.table(first))),
         start_hex: hex::encode_upper(first.start_key()),
         end_hex: hex::encode_upper(last.end_key()),
-        indexes: names.indexes(first),
+        indexes: names.info(first).indexes.clone(),
     }))
 }
 
-async fn by_name(tables: &TableNames, keyspace: Option<u32>, name: &str) -> Result<Found, ErrorResponse> {
+/// The largest and the busiest tables, with the sums over their Regions.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/tables",
+    tag = "map",
+    responses(
+        (status = 200, description = "The tables", body = TableList),
+        (status = 400, description = "A parameter is not known", body = ApiError),
+        (status = 503, description = "No leader, or too many concurrent queries", body = ApiError),
+    )
+)]
+async fn list_tables(
+    session: Session,
+    State(tables): State<TableNames>,
+    RawQuery(query): RawQuery,
+) -> V2Result {
+    Parameters::parse(query.as_deref(), &[])?;
+    let sums = admitted(&session, QUERY_TIMEOUT, async |cluster| {
+        let planned = cluster.plan(|planner, now| (planner.reader(), now)).await;
+        let (reader, now) = planned.map_err(|_| ErrorResponse::NotLeader)?;
+        pass(&session, move || TableSums::read(reader, now)).await
+    });
+    let sums: TableSums = sums.await?;
+    Ok(response::json(&sums.list(&tables, now_ms()).await))
+}
+
+/// The size and load of a table and its indexes, its spread over the stores, and its placement rules.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/why/table",
+    tag = "why",
+    params(
+        ("name" = String, Query, description = "`shop.orders`, `orders` if only one database has it, or the ID of the table or one of its partitions"),
+        ("keyspace" = Option<u32>, Query, maximum = 16_777_215, description = "The ID of the keyspace, if TiDB uses one"),
+    ),
+    responses(
+        (status = 200, description = "The table with all its partitions", body = WhyTable),
+        (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
+        (status = 404, description = "No such table, or no TiDB that could know it", body = ApiError),
+        (status = 503, description = "No leader, or too many concurrent queries", body = ApiError),
+    )
+)]
+async fn why_table(
+    session: Session,
+    State(monitor): State<Arc<HealthMonitor>>,
+    State(tables): State<TableNames>,
+    RawQuery(query): RawQuery,
+) -> V2Result {
+    let info = match asked(&tables, query.as_deref()).await? {
+        Asked::Id(table) => tables.of_keys([table.start_key()]).await.info(table),
+        Asked::Found(info) => Arc::new(info),
+    };
+    let why = admitted(&session, QUERY_TIMEOUT, async |cluster| {
+        let planned = cluster.plan(|planner, now| (planner.reader(), Arc::clone(planner.rules()), now)).await;
+        let (reader, rules, now) = planned.map_err(|_| ErrorResponse::NotLeader)?;
+        let info = Arc::clone(&info);
+        let facts = pass(&session, move || TableFacts::read(info, &reader, &rules, now)).await?;
+
+        let applies = |rule: &PlacementRule| facts.has_rule(rule);
+        let rules = monitor.rules_where(&session, &applies, RULES_MAX).await;
+        let rules = rules.ok_or_else(ErrorResponse::not_surveyed)?;
+        let names = tables.of_keys(facts.keys_to_name()).await;
+        Ok(facts.explain(&names, rules, now_ms()))
+    });
+    Ok(response::json(&why.await?))
+}
+
+/// Runs a pass over many Regions at low priority. It keeps its permit even if the client has given up.
+async fn pass<T: Send + 'static>(
+    session: &Session,
+    read: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ErrorResponse> {
+    let permit = session.limits().region_passes.take(1).await;
+    let task = session.limits().low_priority().spawn_blocking(move || {
+        let _permit = permit;
+        read()
+    });
+    task.await.map_err(|error| ErrorResponse::internal(format!("cannot read the regions: {error}")))
+}
+
+async fn asked(tables: &TableNames, query: Option<&str>) -> Result<Asked, ErrorResponse> {
+    let given = Parameters::parse(query, &["name", "keyspace"])?;
+    let keyspace = given.integer("keyspace", 0, KEYSPACE_MAX)?.map(|id| id as u32);
+    let name = given.get("name").unwrap_or_default().trim();
+    let number = name.trim_start_matches("table ").trim_start_matches("t_").parse::<i64>();
+    match number.ok().filter(|id| *id >= 0) {
+        Some(id) => Ok(Asked::Id(Table { keyspace, id })),
+        None => by_name(tables, keyspace, name).await.map(Asked::Found),
+    }
+}
+
+async fn by_name(tables: &TableNames, keyspace: Option<u32>, name: &str) -> Result<TableInfo, ErrorResponse> {
     let (database, table) =
         name.split_once('.').map_or((None, name), |(database, table)| (Some(database), table));
     let (database, table) = (database.map(|it| it.trim_matches('`')), table.trim_matches('`'));
@@ -77,7 +180,8 @@ async fn by_name(tables: &TableNames, keyspace: Option<u32>, name: &str) -> Resu
     })?;
     let mut found = found.map_err(|error| ErrorResponse::missing("name", error.to_string()))?;
     if found.len() > 1 {
-        let names: Vec<&str> = found.iter().take(CANDIDATES_MAX).map(|it| it.name.as_str()).collect();
+        let names: Vec<&str> =
+            found.iter().take(CANDIDATES_MAX).filter_map(|it| it.name.as_deref()).collect();
         let text = format!(
             "{} databases have a table {table:?}, so name one, such as {}",
             found.len(),

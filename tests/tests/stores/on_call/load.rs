@@ -57,6 +57,13 @@ async fn a_hot_table_is_named_and_stays_in_the_heat_map_after_a_failover() -> Re
         ensure!(why.contains(text), "{text}: {why}");
     }
     scene.expect("why region 1000038", 0, "nothing to do").await?;
+    let table =
+        scene.expect("why table orders", 0, "shop.orders\u{fffd}[2J has 960 MiB in 10 regions").await?;
+    for text in ["it is on 3 stores", "3 MiB/s", "pd/default", "next: pd-ctl why region 1000039"] {
+        ensure!(table.contains(text), "{text}: {table}");
+    }
+    scene.until("why table", 0, "shop.orders\u{fffd}[2J").await?;
+    scene.expect("why table 104", 0, "table 104 has 960 MiB in 10 regions").await?;
     scene.until("heat", 0, "next: pd-ctl why region 1000039").await?;
     scene.stores.change(|state| state.regions[HOT].written_per_s = 0);
     scene.fail_over().await?;

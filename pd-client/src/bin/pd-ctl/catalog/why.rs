@@ -1,4 +1,7 @@
-//! `why`: shows the planner's reasons for a Region or a store, and the account of balancing.
+//! `why`: shows the planner's reasons for a Region or a store, the state of a table, and the account of
+//! balancing.
+
+mod tables;
 
 use api::{BalanceAccount, BalanceCost};
 
@@ -12,7 +15,7 @@ use crate::{table, units, why};
 pub fn command() -> Command {
     Command::group(
         "why",
-        "explain what the scheduler is doing with a region or store, and why",
+        "explain what the scheduler is doing with a region, store or table, and why",
         vec![
             Command::new(
                 "region",
@@ -31,6 +34,7 @@ pub fn command() -> Command {
                 "explain the state and scheduling of a store",
                 Work::Flow(|session, args| Box::pin(of_stores(session, args))),
             ),
+            tables::command(),
             Command::new(
                 "balance",
                 "",

@@ -1,50 +1,66 @@
-// The hottest tables on the Overview.
+// The hottest tables on the Overview, or the hottest Regions if the cluster has no tables.
 
-import { effect, h } from "../lib/dom.js";
+import { computed, effect, h } from "../lib/dom.js";
 import { amount } from "../lib/format.js";
-import { now } from "../live.js";
-import { bar, empty, groupBy, panel, withTools } from "../parts.js";
-import { pending, recorded } from "../polled.js";
+import { health, now } from "../live.js";
+import { bar, empty, panel, withTools } from "../parts.js";
+import { optional, pending, recorded } from "../polled.js";
+import { MEASURES, ranked, tableName, tablePlace } from "./table-totals.js";
 
-/** @typedef {import("../types.d.ts").HeatMap} HeatMap */
+/** @typedef {{name: string, place: string, rate: number}} Entry */
 
-/** The server records the load once a minute. */
+/** Regions report their load, and the server records it, once a minute. */
 const AGAIN_MS = 60_000;
 const SPAN_MS = 15 * 60_000;
-/** Most tables for each measure. */
+/** Most entries for each measure. */
 const SHOWN = 3;
 
-/** The hottest Region of each table, the hottest first. A Region outside of tables stands for itself. @param {HeatMap} map */
-export const hottestTables = ({ hottest }) => [...groupBy(hottest, (it) => it.table ?? it.region).values()].map(([first]) => first);
+/** The tables with any load, the hottest first. @param {import("../types.d.ts").TableRow[]} rows @param {"writes" | "reads"} measure @returns {Entry[]} */
+export const hottestTables = (rows, measure) =>
+  ranked(rows, measure)
+    .map((row) => ({ name: tableName(row), place: tablePlace(row), rate: MEASURES[measure](row.totals) }))
+    .filter((it) => it.rate > 0);
+
+/** @param {import("../types.d.ts").HeatMap | null} map @returns {Entry[]} */
+const hottestRegions = (map) =>
+  (map?.hottest ?? []).map(({ region, rate }) => ({ name: `Region ${region}`, place: `#/region/${region}`, rate }));
 
 export function section() {
+  const isEmpty = computed(() => health.value?.bootstrapped === false);
+  /** @type {import("../polled.js").Optional<import("../types.d.ts").TableList>} */
+  const tables = optional(() => (isEmpty.value ? null : "tables"), AGAIN_MS);
+  // A leader of an older version cannot sum up tables.
+  const byRegion = computed(() => isEmpty.value || tables.absent() || tables.response.value?.rows.length === 0);
+  const since = () => String(Math.round(now.peek() - SPAN_MS));
   const [writes, reads] = ["write", "read"].map((measure) =>
-    recorded(() => `heat?${new URLSearchParams({ measure, since_ms: String(Math.round(now.peek() - SPAN_MS)) })}`, AGAIN_MS),
+    recorded(() => (byRegion.value ? `heat?${new URLSearchParams({ measure, since_ms: since() })}` : null), AGAIN_MS),
   );
-  const regions = () => [writes, reads].flatMap((it) => it.response.value?.hottest ?? []);
-  const title = () => (regions().length && !regions().some((it) => it.table) ? "Hottest Regions" : "Hottest tables");
+
+  const entries = (/** @type {"writes" | "reads"} */ measure) =>
+    byRegion.value ? hottestRegions({ writes, reads }[measure].response.value) : hottestTables(tables.response.value?.rows ?? [], measure);
+  const waiting = () => (byRegion.value ? pending(writes)() || pending(reads)() : pending(tables)());
   const note = () => {
-    if (regions().length) return h("p", { class: "explained" }, "Peak load per Region in the last 15 min");
+    if (entries("writes").length || entries("reads").length)
+      return h("p", { class: "explained" }, byRegion.value ? "Peak load per Region in the last 15 min" : "Current load of all Regions of a table");
+    if (!byRegion.value) return tables.response.value ? empty("No table has any load.") : "";
     return writes.response.value && reads.response.value ? empty("No load in the last 15 min.") : "";
   };
-  const waiting = () => pending(writes)() || pending(reads)();
-  const box = panel(title, waiting, () => ranking("Writes", writes.response.value), () => ranking("Reads", reads.response.value), note);
-  effect(() => (box.hidden = writes.absent()));
-  return withTools(box, h("a", { href: "#/keys" }, "Heat map"));
+  const title = () => (byRegion.value ? "Hottest Regions" : "Hottest tables");
+  const box = panel(title, waiting, () => ranking("Writes", entries("writes")), () => ranking("Reads", entries("reads")), note);
+  effect(() => (box.hidden = byRegion.value && writes.absent()));
+  return withTools(box, h("a", { href: () => (byRegion.value ? "#/keys" : "#/tables") }, () => (byRegion.value ? "Heat map" : "All tables")));
 }
 
-/** @param {string} title @param {HeatMap | null} map */
-function ranking(title, map) {
-  const tables = map ? hottestTables(map).slice(0, SHOWN) : [];
-  if (!map || !tables.length) return "";
-  const rows = tables.map((it) =>
+/** @param {string} title @param {Entry[]} entries the hottest first */
+function ranking(title, entries) {
+  if (!entries.length) return "";
+  const row = (/** @type {Entry} */ it) =>
     h(
       "li",
       null,
-      h("a", { href: `#/region/${it.region}`, title: it.keys_text }, it.table ?? `Region ${it.region}`),
-      h("span", { class: "number whole" }, amount(it.rate, map.cells.unit)),
-      bar(() => it.rate / tables[0].rate, null),
-    ),
-  );
-  return [h("h3", null, title), h("ol", { class: "plain ranking" }, ...rows)];
+      h("a", { href: it.place }, it.name),
+      h("span", { class: "number whole" }, amount(it.rate, "bytes/s")),
+      bar(() => it.rate / entries[0].rate, null),
+    );
+  return [h("h3", null, title), h("ol", { class: "plain ranking" }, ...entries.slice(0, SHOWN).map(row))];
 }

@@ -11,7 +11,7 @@ use http::{Method, Request, Response};
 use pd_app::AppState;
 use pd_front::{Api, Audit, Cost, Endpoint, Need, Policy, Rejection, RequestContext, Responder};
 
-use super::published::{self, Closed};
+use super::published::{self, Guard};
 use super::table::{Match, with_path};
 use super::{Lane, Route, RouteTable, body_limit, long_responses, other_sites, proxy, rejection, shadow};
 use crate::etcd_gateway::{self, Gateway};
@@ -49,19 +49,17 @@ impl Api for HttpApi {
             return gateway.route(request);
         }
         let method = request.method().clone();
-        Ok(match self.shared.table.find(&method, request.uri_mut()) {
-            Some(Match { route, prefix_bytes, is_published }) => {
-                let (api, policy) = (Arc::clone(&self.shared), route.policy_of(request.uri()));
-                if is_published && api.app.pd.replicated_config.now().is_page_published() == Some(false) {
-                    Arc::new(Closed {
-                        is_page: published::is_page(request.uri().path(), &self.page_prefixes),
-                    })
-                } else {
-                    Arc::new(RouteEndpoint { api, route, policy, prefix_bytes, is_published })
-                }
-            }
-            None => UnknownPath::of(&method),
-        })
+        let found = self.shared.table.find(&method, request.uri_mut());
+        let Some(Match { route, prefix_bytes, is_published }) = found else {
+            return Ok(UnknownPath::of(&method));
+        };
+        let (api, policy) = (Arc::clone(&self.shared), route.policy_of(request.uri()));
+        let endpoint = Arc::new(RouteEndpoint { api, route, policy, prefix_bytes });
+        if !is_published {
+            return Ok(endpoint);
+        }
+        let is_page = published::is_page(request.uri().path(), &self.page_prefixes);
+        Ok(Arc::new(Guard::new(endpoint, &self.shared.app.pd.replicated_config, is_page)))
     }
 }
 
@@ -71,7 +69,6 @@ pub struct RouteEndpoint {
     route: Arc<Route>,
     policy: Policy,
     prefix_bytes: usize,
-    is_published: bool,
 }
 
 impl Endpoint for RouteEndpoint {
@@ -104,15 +101,6 @@ impl Endpoint for RouteEndpoint {
             *request.uri_mut() = uri;
         }
         async move {
-            let config = &self.api.app.pd.replicated_config;
-            if self.is_published
-                && let Some(reason) = published::reason_to_hide(config).await
-            {
-                let path = request.uri().path();
-                let is_page =
-                    self.prefix_bytes == 0 && published::is_page(path, &self.api.dashboard.prefixes());
-                return reason.response(request.method(), is_page);
-            }
             let origin = request.headers().get(ORIGIN).filter(|_| request.method().is_safe()).cloned();
             let work = |request| Arc::clone(&self).respond(request, context).boxed();
             let mut response =
@@ -120,7 +108,7 @@ impl Endpoint for RouteEndpoint {
             if let Some(origin) = origin {
                 other_sites::allow_members(&self.api.app.pd.members, origin, response.headers_mut());
             }
-            if self.is_published { published::end_when_closed(config, response) } else { response }
+            response
         }
         .boxed()
     }

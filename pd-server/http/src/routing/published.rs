@@ -18,7 +18,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use pd_front::{Audit, Cost, Endpoint, Need, Policy, Rejection, RequestContext, Responder};
 use pd_records::config::ReplicatedConfig;
 
-use super::{Route, rejection};
+use super::Route;
 use crate::codec::query;
 
 const NOTICE: &str = include_str!("published.html");
@@ -40,14 +40,14 @@ pub fn routes() -> Vec<Route> {
 
 /// Why the prefix shows no data.
 #[derive(Clone, Copy)]
-pub(super) enum Reason {
+enum Reason {
     NotPublished,
     /// This member may not know yet that the cluster came from tikv/pd, but could already ask the leader.
     NoConfig,
 }
 
 impl Reason {
-    pub(super) fn response(self, method: &Method, is_page: bool) -> Response<Body> {
+    fn response(self, method: &Method, is_page: bool) -> Response<Body> {
         let (status, code, text) = match self {
             Self::NotPublished => (
                 StatusCode::FORBIDDEN,
@@ -78,30 +78,64 @@ impl Reason {
     }
 }
 
-/// Responds below a closed prefix. It needs no role, because it reveals nothing about the cluster.
-pub(super) struct Closed {
-    pub is_page: bool,
+/// Stands before every route below a prefix that a proxy may publish.
+pub(super) struct Guard {
+    route: Arc<dyn Endpoint>,
+    config: ReplicatedConfig,
+    /// Read once, so that a request that was admitted without a role never reaches the route. `None` until
+    /// this member has the group's configuration.
+    is_open: Option<bool>,
+    is_page: bool,
 }
 
-impl Endpoint for Closed {
+impl Guard {
+    pub fn new(route: Arc<dyn Endpoint>, config: &ReplicatedConfig, is_page: bool) -> Self {
+        Self { route, config: config.clone(), is_open: config.now().is_page_published(), is_page }
+    }
+
+    async fn wait_for_config(&self) -> Option<bool> {
+        let mut changes = self.config.changes();
+        if self.config.now().is_page_published().is_none() {
+            let _ = tokio::time::timeout(CONFIG_WAIT, changes.changed()).await;
+        }
+        self.config.now().is_page_published()
+    }
+}
+
+impl Endpoint for Guard {
+    /// The notice needs no role, because it reveals nothing about the cluster.
     fn policy(&self) -> Policy {
-        Policy::new(Need::Nothing, Responder::Local, Audit::Never, Cost::Normal)
+        match self.is_open {
+            Some(false) => Policy::new(Need::Nothing, Responder::Local, Audit::Never, Cost::Normal),
+            Some(true) | None => self.route.policy(),
+        }
     }
 
     fn name(&self) -> Option<&str> {
-        None
+        self.route.name().filter(|_| self.is_open != Some(false))
     }
 
     fn reject(&self, request: &Request<Body>, rejection: &Rejection) -> Response<Body> {
-        rejection::not_admitted(request, rejection)
+        self.route.reject(request, rejection)
     }
 
     fn call(
         self: Arc<Self>,
         request: Request<Body>,
-        _: RequestContext,
+        context: RequestContext,
     ) -> BoxFuture<'static, Response<Body>> {
-        std::future::ready(Reason::NotPublished.response(request.method(), self.is_page)).boxed()
+        async move {
+            let is_open = if self.is_open.is_some() { self.is_open } else { self.wait_for_config().await };
+            match is_open {
+                Some(true) => {
+                    let response = Arc::clone(&self.route).call(request, context).await;
+                    end_when_closed(&self.config, response)
+                }
+                Some(false) => Reason::NotPublished.response(request.method(), self.is_page),
+                None => Reason::NoConfig.response(request.method(), self.is_page),
+            }
+        }
+        .boxed()
     }
 }
 
@@ -110,21 +144,8 @@ pub(super) fn is_page(path: &str, prefixes: &[String]) -> bool {
     prefixes.iter().any(|prefix| prefix == path.trim_end_matches('/'))
 }
 
-/// Returns `None` if the prefix may show data.
-pub(super) async fn reason_to_hide(config: &ReplicatedConfig) -> Option<Reason> {
-    let mut changes = config.changes();
-    if config.now().is_page_published().is_none() {
-        let _ = tokio::time::timeout(CONFIG_WAIT, changes.changed()).await;
-    }
-    match config.now().is_page_published() {
-        Some(true) => None,
-        Some(false) => Some(Reason::NotPublished),
-        None => Some(Reason::NoConfig),
-    }
-}
-
 /// Ends a stream of events when an operator closes the prefix, because it would otherwise last for ever.
-pub(super) fn end_when_closed(config: &ReplicatedConfig, response: Response<Body>) -> Response<Body> {
+fn end_when_closed(config: &ReplicatedConfig, response: Response<Body>) -> Response<Body> {
     let kind = response.headers().get(CONTENT_TYPE);
     if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
         return response;

@@ -75,6 +75,8 @@ async fn clients_share_the_tokens_of_their_group() {
     let (_, metrics) = server.http("GET", "/metrics").await;
     let spent = "resource_manager_resource_unit_read_request_unit_sum{name=\"batch\",resource_group=\"batch\",type=\"tp\",keyspace_id=\"\"} 21";
     assert!(metrics.contains(spent), "{metrics}");
+    let peak = "read_request_unit_max_per_sec{resource_group=\"moderated\",keyspace_id=\"\"} ";
+    assert!([7, 14].iter().any(|units| metrics.contains(&format!("{peak}{units}\n"))), "{metrics}");
 
     // Groups survive a restart. Tokens do not: a new leader starts with full buckets.
     server.restart();

@@ -20,7 +20,7 @@ const MAY_BE_EMPTY: [(&str, &str, &str); 9] = [
     (
         "pd_balance_peak_load_ratio",
         "gauge",
-        "Load of the busiest store divided by its share, with and without the changes for load in the period.",
+        "Load of the busiest store divided by its share, with and without the period's changes for load. It shows the one kind (reads, written bytes or write queries) that they harmed, or else changed most.",
     ),
     (
         "pd_store_full_in_seconds",
@@ -128,6 +128,7 @@ async fn begin_a_drain_that_cannot_end(url: &str) -> Result<()> {
 /// Checks the label values that the alerts and the board of tikv/pd select.
 fn stock_alerts_and_panels_have_data(text: &str) -> Result<()> {
     for (name, label, is_positive) in [
+        ("pd_tso_role", "dc=\"global\"", true),
         ("pd_tso_events", "type=\"save\"", true),
         ("pd_tso_events", "type=\"system_time_slow\"", false),
         ("pd_checker_event_count", "name=\"no_target_store\"", true),
@@ -153,6 +154,10 @@ fn stock_alerts_and_panels_have_data(text: &str) -> Result<()> {
             "{name} with {label}: {line:?}"
         );
     }
+    let ages = "pd_scheduler_region_heartbeat_latency_seconds_bucket";
+    let is_young =
+        |line: &str| line.starts_with(ages) && line.contains("le=\"8.192\"") && !line.ends_with(" 0");
+    ensure!(text.lines().any(is_young), "no store has a Region heartbeat in {ages}");
     Ok(())
 }
 

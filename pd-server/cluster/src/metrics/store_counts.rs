@@ -31,6 +31,8 @@ pub struct StoreCounts {
     pub buckets_refused: AtomicU64,
     /// The seconds that reports of buckets cover.
     pub bucket_intervals: Sizes,
+    /// The age of Region heartbeats on arrival. Only the store's stream writes it, once per heartbeat.
+    pub region_heartbeat_ages: Durations,
     /// Time in the planner for a Region heartbeat.
     pub region_heartbeats_took: Durations,
     /// Time in the cluster's owner for a store heartbeat.

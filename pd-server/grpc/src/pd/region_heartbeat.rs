@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
+use pd_cluster::metrics::{Metrics, StoreCounts};
 use pd_cluster::{Cluster, HeartbeatBatch, LeaderSession, Outbox, Request as Ask, StoreMessage, records};
 use pd_front::Policy;
+use pd_kv::wall_clock;
 use pd_limits::HEARTBEATS_KEPT_MAX;
 use proto::RequestWithHeader;
 use proto::codec::Undecoded;
@@ -64,6 +66,8 @@ async fn serve(
         session: Arc::clone(&session),
         outbox,
         bound: None,
+        metrics: Arc::clone(&call.services().metrics),
+        counts: Arc::default(),
         backlog: Backlog::default(),
     };
     tokio::spawn(reading.run(request.into_inner(), end, reader.clone()));
@@ -91,6 +95,9 @@ struct HeartbeatReader {
     outbox: Outbox,
     /// The store that gets its commands on this stream, and when the stream registers for it again.
     bound: Option<(u64, Instant)>,
+    metrics: Arc<Metrics>,
+    /// Those of that store.
+    counts: Arc<StoreCounts>,
     backlog: Backlog,
 }
 
@@ -136,6 +143,7 @@ impl HeartbeatReader {
                 }
             };
             let (mut next, mut taken, now) = (first, 0, Instant::now());
+            let now_s = wall_clock::now_ms() / 1_000;
             let ended: StreamEnd = loop {
                 // If the store closed its side, it expects the status "EOF". If the connection broke, nobody
                 // receives the status.
@@ -146,6 +154,7 @@ impl HeartbeatReader {
                 }
                 match self.accepts(&message, now).await {
                     Ok(true) => {
+                        self.count_age(&message, now_s);
                         note_recovered(&self.session, &message);
                         self.backlog.push(conversions::report_from_wire(message));
                     }
@@ -212,8 +221,17 @@ impl HeartbeatReader {
         Ok(true)
     }
 
+    /// A heartbeat's interval ends when its store creates it, in seconds since 1970.
+    fn count_age(&self, message: &RegionHeartbeatRequest, now_s: u64) {
+        if let Some(interval) = message.interval.filter(|interval| interval.end_timestamp > 0) {
+            let age = Duration::from_secs(now_s.saturating_sub(interval.end_timestamp));
+            self.counts.region_heartbeat_ages.record_time(age, 1);
+        }
+    }
+
     /// Registers the stream for this store.
     async fn bind(&mut self, cluster: &Cluster, store: u64, now: Instant) {
+        self.counts = self.metrics.stores.of(store);
         let former = self.bound.replace((store, now + REBIND));
         if let Some((former, _)) = former.filter(|(former, _)| *former != store) {
             cluster.notify(Ask::StreamClosed { store: former, outbox: self.outbox.clone() }).await;

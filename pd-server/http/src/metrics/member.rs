@@ -54,6 +54,8 @@ fn write_leading(out: &mut Families, pd: &Pd) {
     let leads = if pd.leadership.check().is_ok() { 1.0 } else { 0.0 };
     out.gauge("etcd_server_is_leader", "1 on the leader while it may serve requests, otherwise 0.", leads);
     out.gauges("service_member_role", "1 on the leader, otherwise 0.").put(&[("service", "PD")], leads);
+    let help = "1 on the member that allocates timestamps, otherwise 0.";
+    out.gauges("pd_tso_role", help).put(&[("group", "0"), ("dc", "global")], leads);
     let Some(lease) = pd.raft.lease(PD_GROUP) else { return };
     let (left, age) = lease.age(BootTime::now()).unwrap_or_default();
     let help = "Time until the leader's lease ends unless it is renewed. 0 without a lease.";

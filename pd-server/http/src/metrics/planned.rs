@@ -156,7 +156,7 @@ impl PlannerMetrics {
         for (period, account) in periods() {
             family.put(&[("period", period)], account.counted_ms as f64 / 1e3);
         }
-        let help = "Load of the busiest store divided by its share, with and without the changes for load in the period.";
+        let help = "Load of the busiest store divided by its share, with and without the period's changes for load. It shows the one kind (reads, written bytes or write queries) that they harmed, or else changed most.";
         let mut family = out.gauges("pd_balance_peak_load_ratio", help);
         for (period, load) in periods().filter_map(|(period, account)| Some((period, account.load?))) {
             for (changes, percent) in [("with", load.percent), ("without", load.percent_without)] {

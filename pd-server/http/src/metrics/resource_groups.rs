@@ -1,7 +1,7 @@
 //! Metrics of the consumption and the limits of resource groups. The names are those of tikv/pd.
 
 use pd_cluster::metrics::{Families, Family};
-use pd_records::resource_control::{GroupId, GroupView, Work};
+use pd_records::resource_control::{GroupId, GroupView, RequestUnits, Work};
 use proto::resource_manager::Consumption;
 
 /// A number of the consumption, with name and help text of its counter.
@@ -34,6 +34,8 @@ pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
             }
         }
     }
+    write_peaks(out, groups, "read", |peak| peak.read);
+    write_peaks(out, groups, "write", |peak| peak.write);
     let help = "Requests to stores, by reading and writing.";
     let mut family = out.counters("resource_manager_resource_request_count", help);
     for (id, group) in groups {
@@ -57,9 +59,28 @@ pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
     }
 }
 
+fn write_peaks(
+    out: &mut Families,
+    groups: &[(GroupId, GroupView)],
+    kind: &str,
+    units: fn(RequestUnits) -> f64,
+) {
+    let name = format!("resource_manager_resource_unit_{kind}_request_unit_max_per_sec");
+    let help = format!("Most {kind} request units that clients reported in one of the last 20 seconds.");
+    let mut family = out.gauges(&name, &help);
+    for (id, group) in groups {
+        let keyspace = keyspace(id);
+        family.put(&[("resource_group", id.name.as_str()), ("keyspace_id", &keyspace)], units(group.peak));
+    }
+}
+
+/// Empty for groups of clients without a keyspace.
+fn keyspace(id: &GroupId) -> String {
+    id.keyspace().map_or(String::new(), |id| id.to_string())
+}
+
 fn put(family: &mut Family<'_>, id: &GroupId, kind: &str, value: f64) {
-    // Empty for groups of clients without a keyspace.
-    let keyspace = id.keyspace().map_or(String::new(), |id| id.to_string());
+    let keyspace = keyspace(id);
     // TiDB Dashboard uses the older label `name`.
     let name = id.name.as_str();
     family

@@ -127,6 +127,11 @@ pub fn write_counts(out: &mut Families, metrics: &Metrics, table: &StoreTable) {
         |counts| &counts.region_heartbeats_took,
     );
     times(
+        "pd_scheduler_region_heartbeat_latency_seconds",
+        "Age of a Region heartbeat on arrival, in whole seconds. It includes the offset of the store's clock.",
+        |counts| &counts.region_heartbeat_ages,
+    );
+    times(
         "pd_scheduler_handle_store_heartbeat_duration_seconds",
         "Time that the owner thread needs for a store heartbeat.",
         |counts| &counts.store_heartbeats_took,

@@ -133,7 +133,7 @@ struct Consumption {
 
 impl GroupJson {
     pub fn of(group: GroupView, with_stats: bool) -> Self {
-        let GroupView { settings, tokens, consumed } = group;
+        let GroupView { settings, tokens, consumed, .. } = group;
         let state = BucketState { tokens: tokens.unwrap_or_default(), initialized: tokens.is_some() };
         let limits =
             settings.r_u_settings.and_then(|settings| settings.r_u).and_then(|bucket| bucket.settings);
@@ -296,7 +296,8 @@ mod tests {
             "background_settings":{"job_types":["br"]},"keyspace_id":{"value":7}}"#;
         let settings = wire::ResourceGroup::from(serde_json::from_str::<GroupJson>(sent).unwrap());
         assert_eq!(settings.keyspace_id.unwrap().keyspace, Some(Keyspace::Value(7)));
-        let view = GroupView { settings, tokens: None, consumed: Consumed::default() };
+        let view =
+            GroupView { settings, tokens: None, consumed: Consumed::default(), peak: Default::default() };
         let mut shown = serde_json::to_value(GroupJson::of(view, false)).unwrap();
         assert_eq!(shown["r_u_settings"]["r_u"]["state"], serde_json::json!({"initialized": false}));
         shown["r_u_settings"]["r_u"].as_object_mut().unwrap().remove("state");

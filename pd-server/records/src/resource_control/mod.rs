@@ -6,6 +6,7 @@
 
 mod consumption;
 mod group;
+mod peak;
 mod saving;
 mod service_limit;
 mod token_bucket;
@@ -23,6 +24,8 @@ use pd_kv::audit_record::AuditRecord;
 use pd_kv::etcd::Etcd;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{KeyRange, Kv, KvError, Op, Txn, run_to_completion};
+use peak::RecentSeconds;
+pub use peak::RequestUnits;
 use prost::Message;
 use proto::resource_manager::{Consumption, ResourceGroup};
 use raft_core::BootTime;
@@ -54,6 +57,8 @@ pub struct GroupView {
     /// The tokens. `None` until a client has asked for some.
     pub tokens: Option<f64>,
     pub consumed: Consumed,
+    /// The busiest of the last 20 seconds.
+    pub peak: RequestUnits,
 }
 
 /// The groups of one leader term. Cheap to clone.
@@ -87,6 +92,7 @@ struct Group {
     /// A client has asked for tokens.
     is_used: bool,
     consumed: Consumed,
+    recent: RecentSeconds,
     /// The consumption has grown since it was last saved.
     is_unsaved: bool,
 }
@@ -290,6 +296,7 @@ impl ResourceGroups {
         let Some(group) = groups.get_mut(id) else { return false };
         if let Some(spent) = spent.filter(|spent| **spent != Consumption::default()) {
             group.consumed.add(work, spent);
+            group.recent.add(spent, BootTime::now());
             if !std::mem::replace(&mut group.is_unsaved, true) {
                 self.unsaved.notify_one();
             }
@@ -374,7 +381,14 @@ impl Group {
     fn new(settings: ResourceGroup) -> Self {
         let bucket = group::limits(&settings).map(|limits| TokenBucket::new(limits, BootTime::now()));
         let settings = ResourceGroup { ru_stats: None, ..settings };
-        Self { settings, bucket, is_used: false, consumed: Consumed::default(), is_unsaved: false }
+        Self {
+            settings,
+            bucket,
+            is_used: false,
+            consumed: Consumed::default(),
+            recent: RecentSeconds::default(),
+            is_unsaved: false,
+        }
     }
 
     /// A group with the consumption that earlier leaders have saved. Blocks on the disk.
@@ -400,6 +414,7 @@ impl Group {
             settings: self.settings.clone(),
             tokens: self.bucket.as_ref().filter(|_| self.is_used).map(TokenBucket::tokens),
             consumed: self.consumed,
+            peak: self.recent.peak(BootTime::now()),
         }
     }
 }

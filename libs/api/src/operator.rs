@@ -73,7 +73,7 @@ pub struct OperatorRate {
 /// include all other running operators.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperatorGain {
-    /// The unit of the scores: `bytes` that a store holds, or `leaders`.
+    /// The unit of the scores: `bytes` that a store holds, `leaders`, or `percent` of its share of the load.
     pub unit: String,
     /// The store that has too much.
     pub from: u64,

@@ -9,6 +9,8 @@ pub enum Measure {
     Bytes,
     /// Number of Regions that the store leads.
     Leaders,
+    /// Load of the store in percent of its share, in the kind of work that the operator evens out.
+    Load,
 }
 
 /// The scores of the two stores, before and after the operator. Both include the effect of operators that

@@ -53,6 +53,7 @@ fn gains(cluster: &SimCluster) -> (usize, usize) {
                 assert_eq!(view.carried_bytes(), 0);
                 1
             }
+            Measure::Load => unreachable!("a cluster without load has {view:?}"),
         };
         assert_eq!((from - from_after, to_after - to), (one, one));
         assert!(from_after >= to_after, "it comes nearer: {gain:?}");

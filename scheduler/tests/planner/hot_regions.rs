@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use crate::simulated::{SimCluster, SimLoad, key};
 use scheduler::{
     Cause, Config, HotBalance, Input, KeyRange, LabelConstraint, LabelRule, LoadKind, LoadMeasure,
-    LoadVerdict, OperatorChange, OperatorKind, PlacementRule, PlacementRules, Rate, Refusal, RegionId,
-    RegionLabel, RegionLabels, SchedulerName, SchedulerSettings, StoreId, StoreLimit, StoreTraffic,
+    LoadVerdict, Measure, OperatorChange, OperatorKind, PlacementRule, PlacementRules, Rate, Refusal,
+    RegionId, RegionLabel, RegionLabels, SchedulerName, SchedulerSettings, StoreId, StoreLimit, StoreTraffic,
     TargetRole, Traffic,
 };
 
@@ -65,6 +65,22 @@ fn a_store_is_left_alone_only_if_it_is_idle_in_all_measures() {
         (verdict == LoadVerdict::Idle, hot_operators(&cluster) == 0)
     };
     assert_eq!([10, 20_000].map(after_five_minutes), [(true, true), (false, false)]);
+}
+
+#[test]
+fn a_move_for_load_states_the_load_of_both_stores_before_and_after() {
+    let first_relief = |cluster: &SimCluster| {
+        let mut gains = cluster.operator_log().filter_map(|event| match &event.what {
+            OperatorChange::Created(view) => view.gain,
+            _ => None,
+        });
+        gains.find(|gain| gain.measure == Measure::Load && gain.from == StoreId(1))
+    };
+    let mut cluster = with_hot_reads();
+    cluster.run_until(1_200_000, "a move for load", |c| first_relief(c).is_some());
+    let gain = first_relief(&cluster).unwrap();
+    let ((from, from_after), (to, to_after)) = (gain.from_score, gain.to_score);
+    assert!(from > 150 && from > from_after && to < to_after && to_after < from_after, "{gain:?}");
 }
 
 /// All Regions with reads are led by the first store. None has more than 0.2 times the mean load of a store.

@@ -95,6 +95,7 @@ fn gain(gain: Gain, reached: Option<bool>) -> OperatorGain {
     let unit = match gain.measure {
         Measure::Bytes => "bytes",
         Measure::Leaders => "leaders",
+        Measure::Load => "percent",
     };
     OperatorGain {
         unit: unit.to_owned(),

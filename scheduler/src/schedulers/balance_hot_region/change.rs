@@ -3,10 +3,13 @@
 use crate::balance::Targets;
 use crate::cluster::{Cluster, check_move, may_give_leader, may_lead_hot, may_take_hot};
 use crate::effect::SplitPolicy;
+use crate::heat::WorkKind;
 use crate::index::{Slot, flag};
 use crate::model::{LoadKind, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
 use crate::operator::build::{self, IncomingPeer};
-use crate::operator::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, check_outcome};
+use crate::operator::{
+    Cause, Gain, Measure, OperatorController, OperatorKind, OperatorPlan, Step, check_outcome,
+};
 use crate::refusal::Refusal;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +78,8 @@ impl HotChange {
                 return Err(Refusal::OperatorLimit { item: "hot-region-schedule-limit", running, limit });
             }
         }
-        control.start(now, slot, &view, OperatorPlan::new(self.cause(), steps))?;
+        let plan = OperatorPlan { cause: self.cause(), steps, gain: self.gain(cluster, slot) };
+        control.start(now, slot, &view, plan)?;
         match self.action {
             HotAction::Split => control.cluster.heat.set_split_tried(self.region),
             HotAction::MoveReplica => {
@@ -84,6 +88,32 @@ impl HotChange {
             HotAction::TransferLeader => {}
         }
         Ok(())
+    }
+
+    /// The levels of both stores before and after the change, in the kind of work that it helps most.
+    fn gain(&self, cluster: &Cluster, slot: Slot) -> Option<Gain> {
+        let footprint = cluster.heat.footprint(slot, &cluster.index)?;
+        let moved = match self.action {
+            HotAction::TransferLeader => cluster.transfer_of(&footprint, self.to)?,
+            HotAction::MoveReplica => cluster.copy_of(&footprint, slot, self.from, self.to),
+            HotAction::Split => return None,
+        };
+
+        let (givers, takers) = (cluster.standing(self.from), cluster.standing(self.to));
+        let percent = |level: f64| (level * 100.0).round() as u64;
+        let in_kind = |kind: WorkKind| {
+            let (giver, taker, work) = (givers[kind as usize]?, takers[kind as usize]?, moved.work[kind]);
+            let gain = Gain {
+                measure: Measure::Load,
+                from: self.from,
+                from_score: (percent(giver.now), percent(giver.with(-work).now)),
+                to: self.to,
+                to_score: (percent(taker.now), percent(taker.with(work).now)),
+            };
+            Some((giver.part(work) * (giver.now - taker.now), gain))
+        };
+        let kinds = WorkKind::ALL.into_iter().filter(|kind| kind.load_kind() == self.kind);
+        kinds.filter_map(in_kind).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, gain)| gain)
     }
 
     fn cause(&self) -> Cause {

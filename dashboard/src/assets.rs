@@ -11,7 +11,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use api::ApiError;
+use api::{ApiError, Code};
 use arc_swap::ArcSwap;
 use axum::body::Body;
 use bytes::Bytes;
@@ -20,11 +20,15 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Response, StatusCode};
 use parking_lot::Mutex;
 use rust_embed::RustEmbed;
+use serde_json::json;
 
 use crate::response;
 
 /// The template of the page. It is served only after it has been filled in.
 const SHELL: &str = "shell.html";
+
+/// The explanations of the health checks. The program generates this file.
+const CODES: &str = "codes.json";
 
 /// Pause between two checks whether a file was edited.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -104,6 +108,10 @@ impl Assets {
             let plain = Bytes::from(file.data.into_owned());
             by_path.insert(path.into_owned(), Asset { kind, plain, packed: OnceLock::new() });
         }
+
+        let plain = Bytes::from(codes());
+        plain.hash(&mut hasher);
+        by_path.insert(CODES.to_owned(), Asset { kind: "application/json", plain, packed: OnceLock::new() });
         Self { hash: format!("{:016x}", hasher.finish()), shell, by_path }
     }
 
@@ -125,6 +133,20 @@ impl Assets {
         response.headers_mut().insert(CACHE_CONTROL, forever);
         response
     }
+}
+
+/// The same texts as in `docs/health.md`, in Markdown.
+fn codes() -> String {
+    let explain = |code: &Code| {
+        json!({
+            "code": code.word(),
+            "severity": code.severity().word(),
+            "meaning": code.meaning(),
+            "threshold": code.threshold(),
+            "remedy": code.remedy(),
+        })
+    };
+    Code::ALL.iter().map(explain).collect::<serde_json::Value>().to_string()
 }
 
 /// Whether a file belongs to the page. Types for editors and tests are in the same directory.
@@ -157,6 +179,18 @@ mod tests {
             ("tsconfig.json", false),
         ] {
             assert_eq!(is_served(path), served, "{path}");
+        }
+    }
+
+    #[test]
+    fn the_help_has_the_remedy_of_each_code() {
+        let assets = Assets::load();
+        let served: Vec<serde_json::Value> = serde_json::from_slice(&assets.by_path[CODES].plain).unwrap();
+        for code in Code::ALL {
+            assert!(
+                served.iter().any(|it| it["code"] == code.word() && it["remedy"] == code.remedy()),
+                "{code}"
+            );
         }
     }
 

@@ -45,6 +45,7 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
         _ => time_text::moment(shadow.map_or(now_ms, |shadow| shadow.read_ms), now_ms),
     };
     let base = format!("assets/{}/", assets.hash);
+    let tidb_dashboard = snapshot.members.as_ref().and_then(|members| members.tidb_dashboard_url.as_deref());
     let values = [
         ("base", base.as_str()),
         ("api", "pd/api/v2/"),
@@ -59,6 +60,7 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
             &html::text(&health.map_or_else(|| "unknown".to_owned(), |health| leader(health, now_ms))),
         ),
         ("member", &html::text(&snapshot.member)),
+        ("tidb_dashboard", &html::text(tidb_dashboard.unwrap_or_default())),
         ("as_of", &as_of),
         ("as_of_ms", &now_ms.to_string()),
     ];

@@ -54,6 +54,8 @@ pub(crate) fn members() -> MemberList {
         changes: Vec::new(),
         timestamps: None,
         safe_points: Vec::new(),
+        tidb_dashboard_url: Some("http://tidb.invalid/\"><b>".into()),
+        tidb_servers: Vec::new(),
     }
 }
 
@@ -301,6 +303,7 @@ async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
     assert!(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;{{member}} is down"), "{page}");
     assert!(page.contains("<dd>1,204 <small>&lt;b&gt;worst&lt;/b&gt;</small></dd>"), "{page}");
     assert!(!page.contains("<script>alert"), "{page}");
+    assert!(page.contains(r#"data-tidb-dashboard="http://tidb.invalid/&quot;&gt;&lt;b&gt;""#), "{page}");
     assert_eq!(page.matches("{{").count(), 2, "a marker was not filled: {page}");
 }
 

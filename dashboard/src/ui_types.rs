@@ -9,8 +9,8 @@ use api::{
     EventList, Figure, Health, Heat, HeatLane, HeatMap, Hold, HotRegion, KeyMap, LeaderChange, LimitRow,
     Liveness, MemberList, MemberRole, MemberRow, Mute, NodeState, OperatorGain, OperatorRate, OperatorRow,
     OperatorState, Reason, ReportProgress, RuleList, RuleRow, SafePoint, Severity, Stats, StoreLoss,
-    StoreRow, StoreState, Subject, TableRange, TimestampState, Trouble, Why, WhyLimit, WhyLoad, WhyOperator,
-    WhyPeer, WhyRegion, WhyStore, Work,
+    StoreRow, StoreState, Subject, TableRange, TidbServer, TimestampState, Trouble, Why, WhyLimit, WhyLoad,
+    WhyOperator, WhyPeer, WhyRegion, WhyStore, Work,
 };
 use serde_json::{Map, Value};
 use utoipa::OpenApi;
@@ -82,6 +82,7 @@ const LEFT_OUT: [(&str, &str); 16] = [
     StoreState,
     Subject,
     TableRange,
+    TidbServer,
     TimestampState,
     Trouble,
     Why,

@@ -3,6 +3,7 @@
 // member responds again.
 
 import { signal } from "./lib/dom.js";
+import { webAddress } from "./lib/router.js";
 import { ask } from "./lib/stream.js";
 import { OWN, chooseBy, endpoint, health } from "./live.js";
 
@@ -33,9 +34,7 @@ async function learn() {
     const { rows } = /** @type {import("./types.d.ts").MemberList} */ (await ask("members"));
     // A member can announce any text as its address. Only web addresses become links.
     const known = rows.flatMap(({ name, client_urls }) =>
-      client_urls
-        .filter((url) => /^https?:/.test(url) && URL.canParse(url))
-        .map((url) => ({ name, url: new URL(url).origin })),
+      client_urls.flatMap((url) => webAddress(url) ?? []).map(({ origin }) => ({ name, url: origin })),
     );
     others.value = known
       .filter(({ url }) => url !== location.origin)

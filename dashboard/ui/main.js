@@ -3,7 +3,7 @@
 
 import { each, effect, h, scope, signal } from "./lib/dom.js";
 import { clock, share, some } from "./lib/format.js";
-import { parse } from "./lib/router.js";
+import { parse, webAddress } from "./lib/router.js";
 import * as live from "./live.js";
 import { ago, headline, kind, mark, panel, since, trouble } from "./parts.js";
 
@@ -21,7 +21,12 @@ const PAGES = {
   operators: () => import("./pages/operators.js"),
   region: () => import("./pages/region.js"),
   members: () => import("./pages/members.js"),
+  settings: () => import("./pages/settings.js"),
+  help: () => import("./pages/help.js"),
 };
+/** The pages of TiDB Dashboard, which tikv/pd serves at the same path. Its "overview" has the name of ours. */
+const OF_TIDB_DASHBOARD =
+  /^(cluster_info|configuration|(continuous|instance)_profiling|deadlock|debug_api|diagnose|keyviz|monitoring|optimizer_trace|query_editor|resource_manager|search_logs|signin|slow_query|statement|system_report|topsql|user_profile)$/;
 /** The menu entry to highlight for pages that have none of their own. */
 const PARENT = /** @type {Record<string, string>} */ ({ store: "stores", region: "keys" });
 /** Icons of the browser tab by health status: an SVG path of 16 by 16, and a colour. @type {Record<string, [string, string]>} */
@@ -86,7 +91,7 @@ async function visit() {
   });
   const name = current.title(place);
   document.body.dataset.page = place.page;
-  for (const link of $("pages").querySelectorAll("a")) {
+  for (const link of document.querySelectorAll("#pages a, #extras a")) {
     const here = link.getAttribute("href") === `#/${PARENT[place.page] ?? place.page}`;
     if (here) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
@@ -114,6 +119,7 @@ function remember() {
 
 /** @param {string} name @returns {() => Promise<Page>} */
 function missing(name) {
+  if (OF_TIDB_DASHBOARD.test(name)) return () => import("./pages/tidb-dashboard.js");
   return async () => ({
     title: () => "No such page",
     topics: [],
@@ -359,6 +365,8 @@ function viewOn({ url }) {
 /** Search, shortcuts and help. They are loaded later, because nobody needs them at once. */
 const keyboard = () => import("./keyboard.js");
 
+const tidbDashboard = webAddress(document.documentElement.dataset.tidbDashboard);
+if (tidbDashboard) $("extras").append(h("a", { href: tidbDashboard.href }, "TiDB Dashboard ↗"));
 bar();
 notices();
 effect(() => {

@@ -77,6 +77,9 @@ export const storeLink = (id) => h("a", { href: `#/store/${id}`, class: "id" }, 
 /** @param {number} id */
 export const regionLink = (id) => h("a", { href: `#/region/${id}`, class: "id" }, `region ${id}`);
 
+/** A link to the explanation and the remedy of a health check. @param {string} code @param {import("./lib/dom.js").Child} text */
+export const helpLink = (code, text) => h("a", { href: `#/help/${encodeURIComponent(code)}`, class: "explain" }, text);
+
 /** The address of the page about a subject. @param {Subject | null | undefined} subject */
 export function subjectPlace(subject) {
   if (subject?.region !== undefined && subject.region !== null) return `#/region/${subject.region}`;

@@ -327,6 +327,10 @@ export interface MemberList {
   /** The safe points that delay garbage collection. */
   safe_points: SafePoint[];
   term: number;
+  /** The setting `tidb-dashboard-url`. Null if it is empty. */
+  tidb_dashboard_url: string | null;
+  /** The TiDB servers that have registered without a keyspace, at most 500, sorted by address. */
+  tidb_servers: TidbServer[];
   timestamps: TimestampState | null;
 }
 
@@ -395,7 +399,7 @@ export interface OperatorGain {
   to_after: number;
   /** Its score before the operator. */
   to_before: number;
-  /** The unit of the scores: `bytes` that a store holds, or `leaders`. */
+  /** The unit of the scores: `bytes` that a store holds, `leaders`, or `percent` of its share of the load. */
   unit: string;
 }
 
@@ -642,6 +646,18 @@ export interface TableRange {
   name: string;
   /** The first key in upper-case hex. */
   start_hex: string;
+}
+
+/** A TiDB server, as it has registered itself. */
+export interface TidbServer {
+  /** The address for SQL clients. */
+  address: string;
+  /** False once its lease has expired. */
+  running: boolean;
+  /** When its process started, in ms since 1970. */
+  started_ms: number;
+  /** The version of its program. */
+  version: string;
 }
 
 /** The state of timestamps. */

@@ -22,6 +22,7 @@ const CLIENT_URL = /http:\/\/10\.0\.1\.(\d):2379/g;
  * - `scene`: the name of the scene.
  * - `members`: the origins of the members. At first, each is this server.
  * - `repeats`: streams send all their topics every second. Otherwise they repeat only the health status.
+ * - `tidbDashboard`: the setting `tidb-dashboard-url`.
  * - `asked`: the paths of all API requests so far.
  * - `hangs`: the server answers nothing, and keeps its connections open, as if its machine had vanished.
  * @param {string} scene one of `SCENES`, or an incident
@@ -71,12 +72,17 @@ async function answer(state, url, response) {
       cluster: "1",
       leader: "?",
       member: "pd-2",
+      tidb_dashboard: state.tidbDashboard,
       as_of: "?",
       as_of_ms: String(Date.now()),
     };
     response
       .writeHead(200, { ...headers, "content-type": TYPES[".html"] })
       .end(shell.replace(/\{\{(\w+)\}\}/g, (_, name) => values[name] ?? ""));
+  } else if (path === "ui/codes.json") {
+    const texts = { meaning: "<b>Text</b>", threshold: "", remedy: "Run `pd-ctl why`." };
+    const codes = sceneOf(state).health.checks.map(({ code, severity }) => ({ code, severity, ...texts }));
+    response.writeHead(200, { ...headers, "content-type": "application/json" }).end(JSON.stringify(codes));
   } else if (path.startsWith("ui/")) {
     const file = join(UI, normalize(path.slice(3)));
     response.writeHead(200, { ...headers, "content-type": TYPES[extname(file)] }).end(await readFile(file));

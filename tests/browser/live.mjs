@@ -24,7 +24,7 @@ export async function pages(browser, url) {
   for (const { width, height, colorScheme } of SCREENS) {
     await page.setViewportSize({ width, height });
     await page.emulateMedia({ colorScheme });
-    for (const place of ["overview", "events", "stores", `store/${store}`, "keys", "rules", "operators", `region/${region}`, "members"]) {
+    for (const place of ["overview", "events", "stores", `store/${store}`, "keys", "rules", "operators", `region/${region}`, "members", "settings", "help/STORE_DOWN"]) {
       await go(page, place);
       await full(page, place);
       await fits(page, `${place} at ${width}`);
@@ -61,6 +61,8 @@ async function full(page, place) {
     operators: ".panel",
     region: ".replicas li",
     members: ".members li",
+    settings: "tbody tr",
+    help: ".manual h3",
   };
   await page
     .locator(`main ${wanted[place.split("/")[0]]}`)

@@ -141,6 +141,10 @@ async function happened(context, server) {
   assert.ok(Math.abs(share - 3 / 21) < 0.01, `3 hours take ${share} of the time since the first event`);
   await waitForText(page, ".events li:first-child", /store 3 has restarted/);
   await page.locator("main a", { hasText: "All events" }).click();
+  await waitForText(page, "h1", /^Events/);
+  await page.locator(".events li").first().waitFor();
+  assert.equal(await page.locator('.events [data-kind="operators"]').count(), 0);
+  await page.locator(".chip", { hasText: "shown" }).click();
   await page.locator('.events [data-kind="operators"]').waitFor();
   await fits(page, "events at 360");
   await accessible(page, "events at 360");

@@ -186,6 +186,7 @@ const members = () => ({
     { service: "ticdc", value: "449312345678901249", age_ms: 3 * 86_400_000 },
     { service: "br", value: "449380000000000000", age_ms: 720_000 },
   ],
+  tidb_servers: [true, false].map((running, at) => ({ address: `10.0.2.${at + 1}:4000`, running, started_ms: now() - 7_200_000, version: "v8.5.3" })),
 });
 
 const trouble = (example) => ({

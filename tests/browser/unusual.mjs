@@ -189,10 +189,30 @@ async function muting(page) {
 /** These checks share a page, because loading it is the expensive part. */
 async function details(context, server) {
   const watched = await open(context, server.url);
-  for (const check of [losses, worth, whyNot, twice, addresses, searching]) await check(watched.page);
+  for (const check of [losses, worth, whyNot, twice, addresses, help, searching]) await check(watched.page);
   await hasNoErrors(watched, "details");
   await errors(watched.page);
   await version(watched.page, server);
+  await bookmark(watched.page, server);
+}
+
+/** A problem links to its remedy, and the TiDB servers are listed. */
+async function help(page) {
+  await go(page, "overview");
+  await page.getByRole("link", { name: "What to do" }).first().click();
+  await waitForText(page, ".manual", /What it means<b>Text<\/b>What to doRun pd-ctl why\.In this cluster/);
+  await go(page, "members");
+  await waitForText(page, ".tidb tbody", /^10\.0\.2\.1:4000runningv8\.5\.3.*10\.0\.2\.2:4000stopped/);
+}
+
+/** A bookmark of TiDB Dashboard says what has happened, and leads to the standalone program once PD knows it. */
+async function bookmark(page, server) {
+  await go(page, "slow_query?db=shop");
+  await waitForText(page, "main", /belongs to TiDB Dashboard.*config set tidb-dashboard-url/);
+  const standalone = (server.state.tidbDashboard = "http://tidb.invalid:12333/dashboard/");
+  await page.route(standalone, (route) => route.fulfill({ contentType: "text/html", body: "standalone" }));
+  await page.evaluate(() => void setTimeout(() => location.reload()));
+  await page.waitForURL(`${standalone}#/slow_query?db=shop`);
 }
 
 /** The page of a store shows the effect of losing it, with the affected Regions. */
@@ -247,6 +267,7 @@ async function worth(page) {
   await waitForText(page, "main", /store 1: 12 MiB → 11 MiBstore 5: 1 MiB → 2 MiB/);
   await waitForText(page, "main", /store 1: 9 → 8 leadersstore 5: 3 → 4 leadersnot reached/);
   await waitForText(page, "main", /96 MiB/);
+  await waitForText(page, '[data-row="operator 4"]', /finished after .* agostore\s\d/);
   const hour = page.getByRole("table", { name: /Operators of the last hour/ });
   assert.match(await hour.textContent(), /replica1492/);
   await waitForText(page, "#balance", /In the last hour.*sizes323 GiB9.*Since this PD leader took over 3 h ago.*load4384 MiB31/);

@@ -60,7 +60,7 @@ function attributes(item, scale) {
 export function square(item, scale, numbered) {
   const { id } = item.peek().row;
   const name = () => `store ${id}: ${{ state: () => item.value.conditions[0].word, disk: percentText, load: loadText }[scale.colour](item.value)}`;
-  return h("a", { ...attributes(item, scale), tabindex: "-1", "aria-label": name }, numbered && String(id));
+  return h("a", { ...attributes(item, scale), tabindex: "-1", "aria-label": name }, numbered && h("span", null, String(id)));
 }
 
 /** @param {Item} item @param {Scale} scale @param {() => import("../moves.js").Move[]} moves */

@@ -21,6 +21,12 @@ export function count(value) {
  */
 export const some = (value, noun) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
 
+/**
+ * The class that capitalises a sentence of the server, unless it begins with a name such as `max-replicas` or `zone=z1`.
+ * @param {string} [text]
+ */
+export const opening = (text = "") => (/^[a-z']+[,:]? /.test(text) ? "sentence" : null);
+
 /** 1536 -> "1.5 KiB". @param {number | null | undefined} value */
 export function bytes(value) {
   if (!known(value)) return UNKNOWN;

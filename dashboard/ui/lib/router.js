@@ -44,6 +44,12 @@ export function choice(place, name, allowed, wrong) {
   return found ?? allowed[0];
 }
 
+/** Returns null unless `text` is an http or https URL, because no other text may become a link. @param {string} [text] */
+export function webAddress(text = "") {
+  const url = URL.canParse(text) ? new URL(text) : null;
+  return url && /^https?:$/.test(url.protocol) ? url : null;
+}
+
 /** Invalid percent encoding is treated as plain text. @param {string} text */
 function decode(text) {
   try {

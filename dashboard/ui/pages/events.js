@@ -22,7 +22,7 @@ export const title = () => "Events";
 /** @param {Place} place @param {(text: string) => void} wrong */
 export function page(place, wrong) {
   const span = choice(place, "span", ["24h", "1h", "7d", "30d"], wrong);
-  const operators = choice(place, "operators", ["shown", "hidden"], wrong);
+  const operators = choice(place, "operators", ["hidden", "shown"], wrong);
   const given = place.parameters.get("store");
   const store = given !== null && /^\d{1,19}$/.test(given) ? given : null;
   if (given !== null && !store) wrong(`store=${given} is not a number`);
@@ -34,7 +34,7 @@ export function page(place, wrong) {
     "div",
     { class: "controls", hidden: data.absent },
     chips("Last", Object.keys(SPANS_MS), span, (span) => here({ span })),
-    chips("Operators", ["shown", "hidden"], operators, (operators) => here({ operators })),
+    chips("Operator totals", ["hidden", "shown"], operators, (operators) => here({ operators })),
     store && h("span", null, `Only store ${store}. `, h("a", { href: here({ store: null }) }, "Show all events")),
   );
   const chart = () => {

@@ -1,13 +1,17 @@
-// The page "Members": the state of each member, leader changes, timestamps, and garbage collection.
+// The page "Members": the state of each member, the TiDB servers, leader changes, timestamps, and garbage collection.
 
 import { each, h } from "../lib/dom.js";
 import { bytes, count, known, span } from "../lib/format.js";
+import { webAddress } from "../lib/router.js";
 import { members } from "../live.js";
 import { memberState } from "../member-state.js";
 import { ago, command, empty, fact, panel, rowsTable, since, skeleton, state, withTools } from "../parts.js";
 import { garbage } from "./members-garbage.js";
+import { tidbServers } from "./members-tidb.js";
 
 /** @typedef {import("../types.d.ts").MemberRow} MemberRow */
+
+const UNKNOWN = "unknown";
 
 export const topics = ["members"];
 export const title = () => "Members";
@@ -16,7 +20,7 @@ export function page() {
   // Only a leader responds to these.
   const ofLeader = () => (members.value?.leader ? [command("pd-ctl member"), command("pd-ctl member leader show")] : []);
   const commands = panel("Commands", h("div", { class: "next" }, command("pd-ctl health"), ofLeader));
-  return [group(), h("div", { class: "columns" }, h("div", null, garbage(), changes()), h("div", null, timestamps(), commands))];
+  return [group(), h("div", { class: "columns" }, h("div", null, tidbServers(), garbage(), changes()), h("div", null, timestamps(), commands))];
 }
 
 function group() {
@@ -35,7 +39,7 @@ function group() {
 function member(item) {
   const now = () => memberState(item.value);
   const link = (/** @type {string} */ url) =>
-    h("div", { class: "address" }, /^https?:\/\//.test(url) ? h("a", { href: `${url.replace(/\/$/, "")}/dashboard/#/members` }, url) : url);
+    h("div", { class: "address" }, webAddress(url) ? h("a", { href: `${url.replace(/\/$/, "")}/dashboard/#/members` }, url) : url);
   return h(
     "li",
     { tabindex: "-1", "data-row": `member ${item.peek().id}`, "data-open": "#/members", "data-severity": () => now().severity },
@@ -45,12 +49,12 @@ function member(item) {
       "dl",
       { class: "terms" },
       fact("Last seen", ago(() => item.value.last_heard_ms)),
-      fact("Applied", () => `${count(item.value.applied)}${item.value.lag ? `, ${count(item.value.lag)} behind` : ""}`),
-      fact("Term", () => count(item.value.term)),
+      fact("Applied", () => `${orUnknown(item.value.applied, count)}${item.value.lag ? `, ${count(item.value.lag)} behind` : ""}`),
+      fact("Term", () => orUnknown(item.value.term, count)),
       fact("Log sync", () => sync(item.value)),
-      fact("Clock", () => (item.value.name === members.value?.from ? "the reference" : offset(item.value.clock_offset_ms))),
-      fact("Data", () => bytes(item.value.data_bytes)),
-      fact("Version", () => item.value.version || "?"),
+      fact("Clock", () => (item.value.name === members.value?.from ? "the reference" : orUnknown(item.value.clock_offset_ms, offset))),
+      fact("Data", () => orUnknown(item.value.data_bytes, bytes, item.value.healthy ? "not measured yet" : UNKNOWN)),
+      fact("Version", () => item.value.version || UNKNOWN),
     ),
   );
 }
@@ -58,11 +62,14 @@ function member(item) {
 /** @param {MemberRow} row */
 function sync(row) {
   if (known(row.fsync_p99_ms)) return `p99 ${count(row.fsync_p99_ms)} ms`;
-  return known(row.fsync_mean_ms) ? `mean ${count(row.fsync_mean_ms)} ms` : "?";
+  return orUnknown(row.fsync_mean_ms, (ms) => `mean ${count(ms)} ms`, row.healthy ? "none in the last 30 s" : UNKNOWN);
 }
 
-/** @param {number | null} ms */
-const offset = (ms) => (known(ms) ? `${ms > 0 ? "+" : ""}${count(ms)} ms` : "?");
+/** @param {number | null} value @param {(value: number) => string} text @param {string} [why] says why there is no value */
+const orUnknown = (value, text, why = UNKNOWN) => (known(value) ? text(value) : why);
+
+/** @param {number} ms */
+const offset = (ms) => `${ms > 0 ? "+" : ""}${count(ms)} ms`;
 
 function timestamps() {
   return panel("Timestamps", () => {
@@ -72,9 +79,9 @@ function timestamps() {
     return h(
       "dl",
       { class: "terms" },
-      fact("Allocated", `${count(it.per_s === null ? null : Math.round(it.per_s))}/s`),
-      fact("Durable bound", `${count(it.bound_ahead_ms)} ms ahead`),
-      fact("Against clock", offset(it.offset_ms)),
+      fact("Allocated", orUnknown(it.per_s, (rate) => `${count(Math.round(rate))}/s`, "not measured yet")),
+      fact("Durable bound", orUnknown(it.bound_ahead_ms, (ms) => `${count(ms)} ms ahead`)),
+      fact("Against clock", orUnknown(it.offset_ms, offset, "no recent timestamp")),
     );
   });
 }
@@ -91,9 +98,9 @@ function changes() {
         "tr",
         null,
         h("th", { scope: "row" }, since(it.at_ms)),
-        h("td", null, `${it.from ?? "nobody"} → ${it.to ?? "nobody"}`),
+        h("td", null, it.from ? `${it.from} → ${it.to}` : `${it.to}, elected after its start`),
         h("td", { class: "number", "data-head": "Term" }, count(it.term)),
-        h("td", { class: "number", "data-head": "Without a leader" }, it.gap_ms === null ? "?" : span(it.gap_ms)),
+        h("td", { class: "number", "data-head": "Without a leader" }, orUnknown(it.gap_ms, span)),
       );
     },
   );

@@ -57,7 +57,7 @@ export function page(place, wrong) {
       "Ended",
       others,
       none("No operator has finished since this leader was elected."),
-      ["Region", "Purpose", "Result", "Bytes", "Gain", "Took", "When"],
+      ["Region", "Purpose", "Result", "Bytes", "Gain", "Ended", "Stores"],
       ended,
     ),
     balancePanel(),
@@ -164,11 +164,12 @@ const worth = (item) => [
 function gain(it) {
   if (!it) return "–";
   const score = (/** @type {number} */ value) => (it.unit === "bytes" ? bytes(value) : count(value));
+  const unit = { bytes: "", percent: " % load" }[it.unit] ?? ` ${it.unit}`;
   const side = (/** @type {number} */ store, /** @type {number} */ before, /** @type {number} */ after) =>
-    h("span", { class: "whole" }, `store ${store}: ${score(before)} → ${score(after)}${it.unit === "bytes" ? "" : ` ${it.unit}`}`);
+    h("span", { class: "whole" }, `store ${store}: ${score(before)} → ${score(after)}${unit}`);
   return h(
     "span",
-    { class: "gain" },
+    { class: "gain", title: it.unit === "percent" && "100 % is the store's fair share of the load" },
     side(it.from, it.from_before, it.from_after),
     side(it.to, it.to_before, it.to_after),
     it.reached === false && state(() => "not reached", () => "attention"),
@@ -238,7 +239,7 @@ const waiting = (item) => [
 function ended(item) {
   const took = () => {
     const { created_ms, finished_ms } = item.value;
-    return created_ms === null || finished_ms === null ? "?" : span(finished_ms - created_ms);
+    return finished_ms === null ? "" : ` after ${span(finished_ms - created_ms)}`;
   };
   return [
     ...lead(item),
@@ -246,15 +247,11 @@ function ended(item) {
       "td",
       { class: "wide" },
       state(() => item.value.state),
-      h("span", { class: "quiet" }, () => (item.value.reason ? ` ${item.value.reason}` : "")),
+      h("span", { class: "quiet" }, took, () => (item.value.reason ? `: ${item.value.reason}` : "")),
     ),
     ...worth(item),
-    h("td", { "data-head": "Took" }, took),
-    h(
-      "td",
-      null,
-      ago(() => item.value.finished_ms),
-    ),
+    h("td", { "data-head": "Ended" }, ago(() => item.value.finished_ms)),
+    onStores(item),
   ];
 }
 

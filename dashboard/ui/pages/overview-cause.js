@@ -3,7 +3,7 @@
 import { each, h } from "../lib/dom.js";
 import { bytes, clock, count, span } from "../lib/format.js";
 import { now } from "../live.js";
-import { command, groupBy, headline, kind, mark, since, subjectPlace, subjectText, subjects, until } from "../parts.js";
+import { command, groupBy, headline, helpLink, kind, mark, since, subjectPlace, subjectText, subjects, until } from "../parts.js";
 
 /** @typedef {import("../types.d.ts").Check} Check */
 /** @typedef {{row: string, checks: Check[]}} Cause has the worst check first */
@@ -57,6 +57,8 @@ export function cause(item) {
       h("span", { class: "word" }, severity),
       " ",
       h("span", { class: "quiet whole" }, age),
+      " ",
+      () => helpLink(worst().code, "What to do"),
     ),
     h("div", { class: "next" }, () => (item.value.checks.find((it) => it.next.length)?.next ?? []).map(command)),
     h("p", { class: "outlook", hidden: () => !outlook() }, outlook),
@@ -77,7 +79,7 @@ function check(read) {
     // Leave out the age of the oldest case if it is the same as that of the problem.
     const isOlder = it.oldest_ms && (!it.since_ms || Math.abs(now.peek() - it.since_ms - it.oldest_ms) > SAME_AGE_MS);
     const parts = [
-      [h("code", null, it.code)],
+      [helpLink(it.code, h("code", null, it.code))],
       began(it),
       isOlder ? [`oldest ${span(it.oldest_ms)}`] : [],
       it.bytes ? [`${bytes(it.bytes)} of data`] : [],

@@ -1,4 +1,4 @@
-// The figures on the Overview, each with a line of its last hour.
+// The figures on the Overview, each with a line of its last hour. A line has 0 at the bottom and its maximum at the top.
 
 import { computed, each, h } from "../lib/dom.js";
 import { amount, known, span } from "../lib/format.js";
@@ -22,7 +22,11 @@ function figure(item) {
     const values = series.value?.slice(series.value.findIndex(known)) ?? [];
     if (values.length < 2) return "";
     const most = Math.max(...values.filter(known));
-    return plot([values], most, `${label} in the last ${span(values.length * step_ms)}: at most ${amount(most, unit)}`);
+    const [top, period] = [amount(most, unit), span((values.length - 1) * step_ms)];
+    return [
+      h("small", { "aria-hidden": "true" }, h("span", null, `max ${top}`), h("span", { title: `The last ${period}` }, period)),
+      plot([values], most, `${label} in the last ${period}: at most ${top}`),
+    ];
   };
   return h(
     "div",

@@ -165,7 +165,7 @@ function notThere(question, place, store) {
   const { response } = question;
   return [
     h("div", null, pending(question)),
-    h("p", { class: "summary", id: "why-not-summary", role: "status" }, () => response.value?.summary ?? ""),
+    h("p", { class: "summary sentence", id: "why-not-summary", role: "status" }, () => response.value?.summary ?? ""),
     reasons(() => response.value?.lines ?? []),
     h("div", { class: "next" }, command(`pd-ctl why region ${place.argument} --store ${store}`)),
   ];

@@ -1,7 +1,7 @@
 // The planner's reasons for a Region or a store. They are updated while the page is open.
 
 import { each, h } from "../lib/dom.js";
-import { amount, count, some } from "../lib/format.js";
+import { amount, count, opening, some } from "../lib/format.js";
 import { ago, command, empty, mark, naming, panel, since, subjectText, withTools } from "../parts.js";
 import { pending, polled } from "../polled.js";
 
@@ -26,22 +26,29 @@ export const loadText = (load) =>
     ? [`writes ${amount(load.written_bytes, "bytes/s")}`, `reads ${amount(load.read_bytes, "bytes/s")}`, amount(load.queries, "queries/s")].map((it) => h("div", null, it))
     : "not known";
 
+/** The summary without the reason that it quotes at its end, because the list below shows that. @param {Why | null} why */
+export function verdict(why) {
+  if (!why) return "";
+  const quote = why.lines.flatMap(({ text }) => [`: ${text}`, `; ${text}`]).find((it) => why.summary.endsWith(it));
+  return quote ? why.summary.slice(0, -quote.length) : why.summary;
+}
+
 /** @param {ReturnType<typeof asked>} question @param {boolean} focus whether the address asks for it */
 export function whyPanel(question, focus) {
   const { response } = question;
   const heading = h(
     "p",
-    { class: "summary", id: "why-summary", tabindex: "-1", "data-why-here": "#why-summary" },
+    { class: () => `summary ${opening(response.value?.summary) ?? ""}`, id: "why-summary", tabindex: "-1", "data-why-here": "#why-summary" },
     // The part before the first colon is the verdict.
-    h("b", null, () => response.value?.summary.split(": ")[0]),
-    () => response.value?.summary.match(/: .*/s)?.[0],
+    h("b", null, () => verdict(response.value).split(": ")[0]),
+    () => verdict(response.value).match(/: .*/s)?.[0],
   );
   if (focus) queueMicrotask(() => setTimeout(() => heading.focus()));
   const box = panel(
     "What PD sees",
     pending(question),
     heading,
-    reasons(() => response.value?.lines ?? []),
+    reasons(() => response.value?.lines.filter((it) => it.text !== response.value?.summary) ?? []),
     () =>
       response.value && !response.value.healthy && !response.value.lines.length ? empty("The planner gives no reason.") : "",
     h(
@@ -80,7 +87,6 @@ function reason(item) {
     "li",
     { "data-severity": () => item.value.severity },
     () => (item.value.severity ? mark(item.value.severity) : ""),
-    ...naming(text, subject),
-    h("div", { class: "detail" }, kind ? h("code", null, kind) : "", " ", last),
+    h("div", null, h("div", { class: opening(text), title: kind }, ...naming(text, subject)), h("div", { class: "detail" }, last)),
   );
 }

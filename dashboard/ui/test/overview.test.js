@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { arrow } from "../draw/arrows.js";
 import { RECENT_MS, movesOf } from "../moves.js";
 import { causes } from "../pages/overview-cause.js";
 import { hottestTables } from "../pages/overview-tables.js";
@@ -8,6 +9,14 @@ test("checks with the same headline share an entry, and those of an older server
   const check = (code, headline, summary) => ({ code, headline, summary });
   const all = causes([check("A", "Zone z2 is down", "a"), check("B", "", "b"), check("C", "Zone z2 is down", "c"), check("B", undefined, "d")]);
   assert.deepEqual(all.map((it) => [it.row, it.checks.map(({ summary }) => summary).join()]), [["A", "a,c"], ["B", "b"], ["B 2", "d"]]);
+});
+
+test("an arrow and its head keep clear of the numbers of both stores", () => {
+  const tile = (x, y) => ({ x, y, width: 41, height: 32 });
+  for (const to of [tile(44, 0), tile(0, -55), tile(-300, 0), tile(130, 110)]) {
+    for (const [, x, y] of arrow(tile(0, 0), to).matchAll(/(-?[\d.e-]+) (-?[\d.e-]+)/g))
+      for (const centre of [tile(0, 0), to]) assert.ok(Math.abs(x - centre.x) > 14 || Math.abs(y - centre.y) > 8, `${x} ${y}`);
+  }
 });
 
 test("operators add up to moves between stores, also for a minute after they have finished", () => {

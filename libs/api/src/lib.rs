@@ -52,7 +52,7 @@ pub use health::{Check, CheckCause, Health, ReportProgress, Severity, Subject, W
 pub use heat::{HeatMap, HotRegion};
 pub use loss::StoreLoss;
 pub use map::{Heat, HeatLane, KeyMap, Trouble};
-pub use member::{LeaderChange, MemberList, MemberRole, MemberRow, SafePoint, TimestampState};
+pub use member::{LeaderChange, MemberList, MemberRole, MemberRow, SafePoint, TidbServer, TimestampState};
 pub use mute::{Mute, MuteList, MuteRequest};
 pub use next_step::next_line;
 pub use operator::{OperatorGain, OperatorList, OperatorRate, OperatorRow, OperatorState};

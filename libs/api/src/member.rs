@@ -29,6 +29,25 @@ pub struct MemberList {
     pub timestamps: Option<TimestampState>,
     /// The safe points that delay garbage collection.
     pub safe_points: Vec<SafePoint>,
+    /// The setting `tidb-dashboard-url`. Null if it is empty.
+    #[serde(default)]
+    pub tidb_dashboard_url: Option<String>,
+    /// The TiDB servers that have registered without a keyspace, at most 500, sorted by address.
+    #[serde(default)]
+    pub tidb_servers: Vec<TidbServer>,
+}
+
+/// A TiDB server, as it has registered itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TidbServer {
+    /// The address for SQL clients.
+    pub address: String,
+    /// False once its lease has expired.
+    pub running: bool,
+    /// When its process started, in ms since 1970.
+    pub started_ms: u64,
+    /// The version of its program.
+    pub version: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

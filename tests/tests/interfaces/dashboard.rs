@@ -355,6 +355,13 @@ async fn the_page_s_own_places_only_read() -> Result<()> {
         }
     }
 
+    let config = format!("{url}/pd/api/v1/config");
+    let dashboard_at = |address: &str| format!(r#"{{"tidb-dashboard-url": "{address}"}}"#);
+    http::expect("POST", &config, &dashboard_at("javascript:alert(1)"), 400, "tidb-dashboard-url").await?;
+    http::expect("POST", &config, &dashboard_at("http://tidb.invalid:12333/"), 200, "").await?;
+    let (page, link) = (format!("{url}/pd/ui/"), "data-tidb-dashboard=\"http://tidb.invalid:12333/\"");
+    eventually("the link", TIMEOUT, async || http::expect("GET", &page, "", 200, link).await).await?;
+
     // Closing the public prefixes also ends their streams.
     let stream = format!("{url}/ops/pd/pd/api/v2/stream");
     let close = async {
@@ -366,5 +373,10 @@ async fn the_page_s_own_places_only_read() -> Result<()> {
     tokio::try_join!(http::get(&stream), close)?;
     web_page::is_closed(&url).await?;
     http::expect("GET", &stream, "", 403, "NOT_PUBLISHED").await?;
+    let notice = http::get(&format!("{url}/dashboard/")).await?;
+    ensure!(
+        !String::from_utf8_lossy(&notice).contains("tidb.invalid"),
+        "the notice names TiDB Dashboard's host"
+    );
     cluster.passed()
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{Health, MemberList, MemberRole, MemberRow, SafePoint, View};
+use api::{Health, MemberList, MemberRole, MemberRow, SafePoint, TidbServer, View};
 use dashboard::Depth;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -111,16 +111,17 @@ impl Others {
     }
 }
 
-/// The leader history and the safe points, as this member knows them.
-pub struct GroupHistory<'a> {
+/// What this member knows without asking others.
+pub struct OnRecord<'a> {
     pub leaders: &'a Leaders,
     pub safe_points: Vec<SafePoint>,
+    pub tidb_servers: Vec<TidbServer>,
 }
 
 pub fn list(
     app: &AppState,
     rows: Vec<MemberRow>,
-    kept: GroupHistory<'_>,
+    kept: OnRecord<'_>,
     health: &Health,
     view: Option<&View>,
     as_of_ms: u64,
@@ -130,6 +131,7 @@ pub fn list(
     // used.
     let reported = view.filter(|view| state.leader.as_ref().is_some_and(|leader| leader.name == view.from));
     let leads_since_ms = reported.and_then(|view| view.leads_since_ms).or_else(|| kept.leaders.since_ms());
+    let tidb_dashboard_url = app.pd.replicated_config.now().tidb_dashboard_url.clone();
     MemberList {
         as_of_ms,
         from: app.pd.members.own().name.clone(),
@@ -141,6 +143,8 @@ pub fn list(
         changes: kept.leaders.changes(),
         timestamps: view.and_then(|view| view.timestamps.clone()),
         safe_points: kept.safe_points,
+        tidb_dashboard_url: Some(tidb_dashboard_url).filter(|url| !url.is_empty()),
+        tidb_servers: kept.tidb_servers,
     }
 }
 

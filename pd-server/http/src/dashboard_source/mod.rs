@@ -11,6 +11,7 @@ mod meter;
 mod operators;
 mod safe_points;
 mod stores;
+mod tidb_servers;
 mod view;
 
 use std::io;
@@ -128,7 +129,7 @@ impl Source for PageSource {
         async move {
             let leader = app.pd.leadership.state().leader;
             let own = app.pd.members.own();
-            let (view, rows, own_health, safe_points) = tokio::join!(
+            let (view, rows, own_health, safe_points, tidb_servers) = tokio::join!(
                 async {
                     match &leader {
                         Some(leader) if leader.id == own.id => own_view.await,
@@ -142,11 +143,12 @@ impl Source for PageSource {
                     depth
                 ),
                 app.health_monitor.health(),
-                safe_points::read(&app)
+                safe_points::read(&app),
+                tidb_servers::read(&app)
             );
             let as_of_ms = now_ms();
             let health = view.as_ref().map_or(&own_health, |view| &view.health);
-            let kept = members::GroupHistory { leaders: &app.leaders, safe_points };
+            let kept = members::OnRecord { leaders: &app.leaders, safe_points, tidb_servers };
             let members = members::list(&app, rows, kept, health, view.as_ref(), as_of_ms);
             let cluster_id = Some(app.pd.cluster_id()).filter(|id| *id != 0).map(|id| id.to_string());
             SourceView { as_of_ms, member: own.name.clone(), cluster_id, own_health, view, members }

@@ -1,4 +1,7 @@
 //! Runs the queries of tikv/pd's Grafana dashboard and alerts in a real Prometheus. The stores are our own.
+//!
+//! Install Prometheus, copy tikv/pd's `pd.json` into `DIR` and its `pd.rules.yml` into `DIR/prometheus`, and
+//! run `make test-real REAL=DIR T=monitoring`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -19,7 +19,7 @@ static CATALOG: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     let place = |setting: &Setting| {
         let section = match setting.section() {
             "schedule" | "replication" | "pd-server" | "cluster-version" | "reported-version"
-            | "publish-web-page" => "metric",
+            | "publish-web-page" | "tidb-dashboard-url" => "metric",
             "label-property" => "security",
             "replication-mode" | "keyspace" | "micro-service" => "dashboard",
             own => own,

@@ -37,6 +37,8 @@ sections! {
             possible: "a version such as 8.5.3, or empty", form: own::reported_version;
         publish_web_page: String = "auto".into(), AtOnce,
             "whether /dashboard shows data; auto means on, unless the cluster came from tikv/pd", range: "auto|on|off";
+        tidb_dashboard_url: String = String::new(), AtOnce, "address of a standalone TiDB Dashboard, to which the web page links and forwards old bookmarks",
+            possible: "a URL such as http://10.0.1.11:12333/dashboard/, or empty", form: own::tidb_dashboard_url;
         label_property: Option<LabelProperties> = None, AtOnce,
             "store labels with a special meaning; a store that matches a reject-leader label gets no leaders", form: own::label_properties,
             changed_by: Some("use POST /pd/api/v1/config/label-property");

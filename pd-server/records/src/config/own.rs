@@ -136,6 +136,16 @@ pub(super) fn reported_version(value: &Value) -> Result<Value, String> {
     if value == "" { Ok(value.clone()) } else { cluster_version(value) }
 }
 
+/// Checks an address that becomes a link. Every reader of the configuration sees it, so it has no password.
+pub(super) fn tidb_dashboard_url(value: &Value) -> Result<Value, String> {
+    let text = value.as_str().unwrap_or_default();
+    let is_link = |url: url::Url| matches!(url.scheme(), "http" | "https") && url.password().is_none();
+    if text.is_empty() || url::Url::parse(text).is_ok_and(is_link) {
+        return Ok(value.clone());
+    }
+    Err("tidb-dashboard-url should be an http or https URL without a password, or empty".to_owned())
+}
+
 fn bounded(found: usize, max: usize) -> Result<(), String> {
     if found > max { Err(format!("at most {max} are kept")) } else { Ok(()) }
 }

@@ -13,7 +13,7 @@ use super::{ClusterConfig, Config, Flags, LogLevel, catalog, document};
 
 /// Settings that are omitted unless they are set. tikv/pd does the same with the first, and does not have the
 /// others.
-const LEFT_OUT: [&str; 13] = [
+const LEFT_OUT: [&str; 14] = [
     HALT_SCHEDULING,
     "backup.dir",
     "backup.interval",
@@ -27,6 +27,7 @@ const LEFT_OUT: [&str; 13] = [
     "security.roles.store",
     "security.roles.member",
     "security.roles.token-path",
+    "tidb-dashboard-url",
 ];
 const HALT_SCHEDULING: &str = "schedule.halt-scheduling";
 

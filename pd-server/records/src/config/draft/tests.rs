@@ -306,6 +306,7 @@ fn exactly_the_settings_that_act_at_once_reach_the_planner() {
         "cluster-version",
         "reported-version",
         "publish-web-page",
+        "tidb-dashboard-url",
         "schedule.max-store-preparing-time",
         "schedule.hot-region-cache-hits-threshold",
         "schedule.hot-regions-write-interval",

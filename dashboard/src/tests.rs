@@ -199,7 +199,8 @@ impl Bed {
     async fn ask(&self, method: Method, path: &str) -> Response<Body> {
         let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
         let work = |request| self.dashboard.router().oneshot(request).map(Result::unwrap).boxed();
-        self.dashboard.queue().run("", request, Arc::clone(&self.permits).acquire_owned(), work).await
+        let limit = std::time::Duration::from_secs(5);
+        self.dashboard.queue().run("", limit, request, Arc::clone(&self.permits).acquire_owned(), work).await
     }
 
     async fn get(&self, path: &str) -> (StatusCode, String) {

@@ -31,7 +31,7 @@ export const topics = ["stores", "operators"];
 export const title = (place) => `${isSelector(place.argument) ? "Stores" : "Store"} ${place.argument || "?"}`;
 
 /** @param {string} text */
-const isSelector = (text) => /[=,]/.test(text);
+const isSelector = (text) => /[=,.:]/.test(text);
 
 /** @param {Place} place */
 export function page(place) {

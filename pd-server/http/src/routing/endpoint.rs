@@ -103,8 +103,9 @@ impl Endpoint for RouteEndpoint {
         async move {
             let origin = request.headers().get(ORIGIN).filter(|_| request.method().is_safe()).cloned();
             let work = |request| Arc::clone(&self).respond(request, context).boxed();
+            let queue = self.api.dashboard.queue();
             let mut response =
-                self.api.dashboard.queue().run(self.path(), request, permits.take(1), work).await;
+                queue.run(self.path(), self.route.timeout, request, permits.take(1), work).await;
             if let Some(origin) = origin {
                 other_sites::allow_members(&self.api.app.pd.members, origin, response.headers_mut());
             }

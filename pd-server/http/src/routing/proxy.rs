@@ -51,7 +51,8 @@ pub async fn respond(
     let has_own_view = route.policy.responder == Responder::LeaderOrLocal;
     let wait = match (is_v2(path), has_own_view) {
         // The v2 API responds immediately, and says when to try again.
-        (true, _) => Duration::ZERO,
+        (true, false) => Duration::ZERO,
+        (true, true) => app.health_monitor.leader_wait(),
         (false, true) => LEADER_WAIT_FOR_OWN_VIEW,
         (false, false) => LEADER_WAIT,
     };

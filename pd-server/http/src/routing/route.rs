@@ -2,6 +2,7 @@
 //! so some of these lists are exempt from rustfmt.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::handler::Handler;
@@ -9,6 +10,7 @@ use futures::future::BoxFuture;
 use http::{Method, Request, Response, Uri};
 use pd_app::AppState;
 use pd_front::{Audit, Cost, Need, Policy, Responder};
+use pd_limits::{QUICK_REQUEST_MAX, SLOW_REQUEST_MAX};
 use utoipa::openapi::OpenApi;
 
 use super::counts::RouteCounts;
@@ -36,6 +38,8 @@ pub struct Route {
     pub(super) has_large_body: bool,
     pub(super) moves_leadership: bool,
     pub(super) counts: Arc<RouteCounts>,
+    /// Applies only while the handler runs on the dashboard's thread.
+    pub timeout: Duration,
     pub document: Option<fn() -> OpenApi>,
 }
 
@@ -82,6 +86,7 @@ impl Route {
             policy: Policy::new(need, responder, audit, Cost::Normal),
             lane: if is_v2(path) { Lane::V2 } else { Lane::V1 },
             name: Some(format!("{method} {path}")),
+            timeout: if method.is_safe() { QUICK_REQUEST_MAX } else { SLOW_REQUEST_MAX },
             path: path.into(),
             method,
             handler,
@@ -98,6 +103,11 @@ impl Route {
     pub fn bulk(mut self) -> Self {
         self.policy.cost = Cost::Bulk;
         self
+    }
+
+    /// The route only reads, but may take as long as a write.
+    pub fn slow(self) -> Self {
+        Self { timeout: SLOW_REQUEST_MAX, ..self }
     }
 
     /// With `?dry-run=1` the handler changes nothing, so the role `read` is enough.

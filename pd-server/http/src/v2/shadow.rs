@@ -20,7 +20,7 @@ use super::parameters::Parameters;
 use crate::routing::{Route, Session};
 
 pub fn routes() -> Vec<Route> {
-    vec![Route::get("/pd/api/v2/shadow", Read, Leader, shadow).documented(annotation!(shadow))]
+    vec![Route::get("/pd/api/v2/shadow", Read, Leader, shadow).slow().documented(annotation!(shadow))]
 }
 
 /// On a server that was started with `--shadow`: what would prevent a switch from tikv/pd, which settings

@@ -114,14 +114,17 @@ async fn store(
     Parameters::parse(query.as_deref(), &[])?;
     let single = (!parameters::is_selector(&id)).then(|| parameters::id(&id)).transpose()?;
     let why = admitted(&session, QUERY_TIMEOUT, async |cluster| {
-        let (why, stores) = match single {
-            Some(id) => (one_store(&cluster, &monitor, id).await?, vec![id]),
-            None => {
-                let stores = parameters::stores("id", &id, &cluster)?;
+        let stores = match single {
+            Some(id) => vec![id],
+            None => parameters::stores("id", &id, &cluster)?,
+        };
+        let why = match stores[..] {
+            [one] if !id.contains(['=', ',']) => one_store(&cluster, &monitor, one).await?,
+            _ => {
                 let asked = stores.clone();
                 let facts = cluster.plan(move |planner, now| StoresFacts::ask(planner, now, &asked)).await;
                 let facts = facts.map_err(|_| ErrorResponse::NotLeader)?;
-                (why::stores::explain(&id.replace(' ', ""), &facts, &monitor.health().await), stores)
+                why::stores::explain(&id.replace(' ', ""), &facts, &monitor.health().await)
             }
         };
         let since_ms = now_ms().saturating_sub(EVENTS_MS);

@@ -9,8 +9,9 @@ use api::{
     EventList, Figure, Health, Heat, HeatLane, HeatMap, Hold, HotRegion, KeyMap, LeaderChange, LimitRow,
     Liveness, MemberList, MemberRole, MemberRow, Mute, NodeState, OperatorGain, OperatorRate, OperatorRow,
     OperatorState, Reason, ReportProgress, RuleList, RuleRow, SafePoint, Severity, Stats, StoreLoss,
-    StoreRow, StoreState, Subject, TableRange, TidbServer, TimestampState, Trouble, Why, WhyLimit, WhyLoad,
-    WhyOperator, WhyPeer, WhyRegion, WhyStore, Work,
+    StoreRow, StoreState, Subject, TableList, TablePart, TableRange, TableRow, TableStore, TableTotals,
+    TidbServer, TimestampState, Trouble, Why, WhyLimit, WhyLoad, WhyOperator, WhyPeer, WhyRegion, WhyStore,
+    WhyTable, Work,
 };
 use serde_json::{Map, Value};
 use utoipa::OpenApi;
@@ -81,7 +82,12 @@ const LEFT_OUT: [(&str, &str); 16] = [
     StoreRow,
     StoreState,
     Subject,
+    TableList,
+    TablePart,
     TableRange,
+    TableRow,
+    TableStore,
+    TableTotals,
     TidbServer,
     TimestampState,
     Trouble,
@@ -92,6 +98,7 @@ const LEFT_OUT: [(&str, &str); 16] = [
     WhyPeer,
     WhyRegion,
     WhyStore,
+    WhyTable,
     Work,
 )))]
 struct PageTypes;

@@ -9,6 +9,7 @@ const PAGES = /** @type {Record<string, [string, string]>} */ ({
   o: ["overview", "Overview"],
   e: ["events", "Events"],
   s: ["stores", "Stores"],
+  t: ["tables", "Tables"],
   k: ["keys", "Key space"],
   r: ["rules", "Rules"],
   p: ["operators", "Operators"],

@@ -17,6 +17,8 @@ const PAGES = {
   stores: () => import("./pages/stores.js"),
   store: () => import("./pages/store.js"),
   keys: () => import("./pages/keys.js"),
+  tables: () => import("./pages/tables.js"),
+  table: () => import("./pages/table.js"),
   rules: () => import("./pages/rules.js"),
   operators: () => import("./pages/operators.js"),
   region: () => import("./pages/region.js"),
@@ -28,7 +30,7 @@ const PAGES = {
 const OF_TIDB_DASHBOARD =
   /^(cluster_info|configuration|(continuous|instance)_profiling|deadlock|debug_api|diagnose|keyviz|monitoring|optimizer_trace|query_editor|resource_manager|search_logs|signin|slow_query|statement|system_report|topsql|user_profile)$/;
 /** The menu entry to highlight for pages that have none of their own. */
-const PARENT = /** @type {Record<string, string>} */ ({ store: "stores", region: "keys" });
+const PARENT = /** @type {Record<string, string>} */ ({ store: "stores", table: "tables", region: "keys" });
 /** Icons of the browser tab by health status: an SVG path of 16 by 16, and a colour. @type {Record<string, [string, string]>} */
 const ICONS = {
   ok: ["M1 3h6v4H1zM9 3h6v4H9zM1 9h6v4H1zM9 9h6v4H9z", "#22a374"],

@@ -204,6 +204,8 @@ export interface HeatMap {
   columns: number;
   /** The ten Regions with the highest load, the hottest first. */
   hottest: HotRegion[];
+  /** The index in which each row lies entirely, or null. */
+  indexes: (string | null)[];
   /** The same borders, decoded for people. */
   key_texts: string[];
   /** Borders of the rows in upper-case hex, one more than there are rows. An empty last border is the end of the key space. */
@@ -248,7 +250,7 @@ export interface HotRegion {
   start_hex: string;
   /** The store of its leader. */
   store: number;
-  /** Its table, such as `shop.orders`, or `shop.orders or later tables` if it reaches beyond that. */
+  /** Its table, such as `shop.orders`, or `shop.orders or later tables` if it is known to hold others too. */
   table: string | null;
 }
 
@@ -636,6 +638,23 @@ export interface Subject {
   stores?: string;
 }
 
+/** The largest and the busiest tables. */
+export interface TableList {
+  /** Time of the response, in ms since 1970. */
+  as_of_ms: number;
+  /** Number of further tables and partitions in which a Region starts. */
+  omitted: number;
+  /** The first 25 tables by size, by writes, by reads and by queries, the largest first. */
+  rows: TableRow[];
+}
+
+/** The rows of a table, or one of its indexes. */
+export interface TablePart {
+  /** `rows`, `index by_date`, or `mixed` for the Regions that may hold several of these. */
+  name: string;
+  totals: TableTotals;
+}
+
 /** The keys of a table. Those of a partitioned table reach from its first to its last partition. */
 export interface TableRange {
   /** The first key after the table in upper-case hex. */
@@ -646,6 +665,42 @@ export interface TableRange {
   name: string;
   /** The first key in upper-case hex. */
   start_hex: string;
+}
+
+/** A table with all its partitions. Without TiDB, each partition counts as a table. */
+export interface TableRow {
+  id: number;
+  /** The ID of its keyspace, if TiDB uses one. */
+  keyspace: number | null;
+  /** Such as `shop.orders`, or `table 118` if no TiDB knows the name. */
+  name: string;
+  /** Number of its partitions. 0 if it is not known to have any. */
+  partitions: number;
+  /** True if its last Region is known to hold later tables too, which its totals then include. */
+  shared: boolean;
+  totals: TableTotals;
+}
+
+/** What one store has of a table. */
+export interface TableStore {
+  /** Size of its replicas in bytes. */
+  bytes: number;
+  id: number;
+  leaders: number;
+  /** The load of the Regions that it leads. */
+  load: WhyLoad;
+  replicas: number;
+}
+
+/** Sums over Regions. Each Region counts for the table in which it starts. */
+export interface TableTotals {
+  /** Estimated size of one copy in bytes. */
+  bytes: number;
+  /** Estimated number of keys. */
+  keys: number;
+  /** The load at the Regions' last heartbeats. */
+  load: WhyLoad;
+  regions: number;
 }
 
 /** A TiDB server, as it has registered itself. */
@@ -824,6 +879,25 @@ export interface WhyStore {
   regions: number;
   /** The size that balancing aims for, in bytes. Null if balancing excludes the store. */
   target_bytes: number | null;
+}
+
+/** The size, load, spread and placement rules of a table. */
+export interface WhyTable {
+  /** Time of the response, in ms since 1970. */
+  as_of_ms: number;
+  /** Its spread and its hottest Regions in plain words, and what its totals include. */
+  lines: string[];
+  /** Suggested next commands. */
+  next: string[];
+  /** Its rows and indexes, at most the 100 largest. */
+  parts: TablePart[];
+  /** At most 20 of the rules that apply to it. The state of a rule is that of its whole key range. */
+  rules: RuleList;
+  /** The stores that have replicas of it, the busiest first. */
+  stores: TableStore[];
+  /** Its size in one sentence. */
+  summary: string;
+  table: TableRow;
 }
 
 /** All drains, all joins or all repairs that are in progress. */

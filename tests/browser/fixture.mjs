@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { extname, join, normalize } from "node:path";
 import { fileURLToPath } from "node:url";
 import { incident } from "./incidents.mjs";
-import { ORDERS, balance, events, heat, rules } from "./past.mjs";
+import { ORDERS, balance, events, heat, rules, tables, whyTable } from "./past.mjs";
 import { SCENES, cut, loss, storeStats, why } from "./scenes.mjs";
 
 const UI = fileURLToPath(new URL("../../dashboard/ui/", import.meta.url));
@@ -114,6 +114,7 @@ function api(state, path, url, response, headers) {
     return json(503, { code: "TOO_MANY_STREAMS", message: "64 streams are open", retry_after_ms: 10_000 });
   if (path === "stream") return stream(state, url, response, headers);
   if (path === "why/balance") return older ? json(404, { code: "NOT_FOUND", message: `there is no ${path} here` }) : json(200, balance(name));
+  if (path === "why/table") return json(200, whyTable(url.searchParams, name));
   if (path.startsWith("why/")) {
     const [, kind, id] = path.split("/");
     return id === "404"
@@ -121,7 +122,7 @@ function api(state, path, url, response, headers) {
       : json(200, why(kind, Number(id) || decodeURIComponent(id), url.searchParams.get("store"), name));
   }
   if (path.startsWith("loss/store/")) return json(200, loss(decodeURIComponent(path.split("/")[2])));
-  const past = { events, heat, rules }[path];
+  const past = { events, heat, rules, tables }[path];
   if (past && !older) return json(200, past(url.searchParams, name, answers.recent));
   if (path === "table" && !older) {
     const asked = url.searchParams.get("name");

@@ -5,7 +5,7 @@ import { fixture } from "./fixture.mjs";
 import { launch } from "./chromium.mjs";
 import { go } from "./watch.mjs";
 
-const VIEWS = ["overview", "events", "stores", "store/4", "operators", "region/77", "keys", "rules", "members"];
+const VIEWS = ["overview", "events", "stores", "store/4", "operators", "region/77", "tables", "table/118", "keys", "rules", "members"];
 
 const directory = process.argv[2] ?? "target/look";
 mkdirSync(directory, { recursive: true });

@@ -62,6 +62,11 @@ async function hotTable(context, server) {
   const watched = await open(context, server.url);
   const { page } = watched;
   await waitForText(page, ".ranking li:first-child", /^shop\.orders30 MiB\/s$/);
+  await go(page, "tables?by=writes");
+  await waitForText(page, ".table-list tbody tr:first-child", /^shop\.orders704\.4 GiB30 MiB\/s/);
+  await page.locator(".table-list a").first().click();
+  await waitForText(page, ".table-parts", /index by_date10640 MiB1 MiB\/s/);
+  await accessible(page, "table");
   await page.locator('#pages a[href="#/keys"]').click();
   await waitForText(page, ".lead", /^Hottest: shop\.orders with 30 MiB\/s in region 77/);
   await waitForText(page, ".hottest tbody tr:first-child", /^region 77shop\.orders30 MiB\/s.*store 1/);
@@ -173,6 +178,8 @@ async function namesStayText(context, server) {
     ["overview", ".headline", ".outlook", ".zone h3", ".host-name", ".member", ".ranking", ".affects", ".survives", ".work", "[data-hold]", ".events"],
     ["events", ".events"],
     ["keys", ".heat .tables", ".hottest .table-name", ".problems"],
+    ["tables", ".table-list"],
+    ["table/118", "#table-summary", ".table-parts", ".rules th"],
     ["rules", ".rules th", ".rules td"],
     ["store/1", ".events"],
     ["region/77", ".subtitle"],

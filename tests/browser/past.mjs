@@ -110,6 +110,31 @@ export function rules(asked, name) {
   return { as_of_ms: Date.now(), total: 2, unmet: 1, rows: rows.filter((it) => it.name.includes(asked.get("name") ?? "")) };
 }
 
+const totals = (regions, written_bytes) => ({ regions, bytes: regions * 2 ** 26, keys: regions * 500_000, load: { written_bytes, read_bytes: 0, queries: 40 } });
+
+/** The largest table is not the hottest. @param {(text: string) => string} name */
+export function tables(_, name) {
+  const row = (id, text, partitions, totals) => ({ id, keyspace: null, name: name(text), partitions, shared: false, totals });
+  const rows = [row(120, "shop.payments", 12, totals(900, 2 ** 20)), row(118, "shop.orders", 0, totals(70, 30 * 2 ** 20))];
+  return { as_of_ms: Date.now(), rows, omitted: 1_200 };
+}
+
+/** @param {URLSearchParams} asked @param {(text: string) => string} name */
+export function whyTable(asked, name) {
+  const table = tables(asked, name).rows[1];
+  const store = (_, at) => ({ id: at + 1, replicas: 14, leaders: at ? 4 : 14, bytes: 14 * 2 ** 26, load: totals(0, 2 ** 21).load });
+  return {
+    as_of_ms: Date.now(),
+    table,
+    summary: `${table.name} has 4.4 GiB in 70 regions`,
+    lines: ["it is on 15 stores, with 14 replicas and 4 to 14 leaders on each"],
+    parts: [{ name: "rows", totals: totals(60, 29 * 2 ** 20) }, { name: `index ${name("by_date")}`, totals: totals(10, 2 ** 20) }],
+    stores: Array.from({ length: 15 }, store),
+    rules: rules(new URLSearchParams(), name),
+    next: ["pd-ctl why region 77"],
+  };
+}
+
 /** The account of balancing under a leader that took over three hours ago. @param {(text: string) => string} name */
 export function balance(name) {
   const cost = (cause, replicas, transfers) => ({ cause, replicas, bytes: replicas * 96 * 2 ** 20, transfers });

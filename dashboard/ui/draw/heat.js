@@ -44,8 +44,9 @@ export function folded({ map, rows, cells }) {
     return [...band[0].keys()].map((column) => Math.max(...band.map((it) => it[column])));
   });
   const tables = starts.map((from, at) => (borders[at + 1] - from > 1 ? "idle system tables" : map.tables[from]));
+  const indexes = starts.map((from, at) => (borders[at + 1] - from > 1 ? null : (map.indexes?.[from] ?? null)));
   return {
-    map: { ...map, tables, keys: borders.map((at) => map.keys[at]), key_texts: borders.map((at) => map.key_texts[at]) },
+    map: { ...map, tables, indexes, keys: borders.map((at) => map.keys[at]), key_texts: borders.map((at) => map.key_texts[at]) },
     rows: starts.length,
     cells: Uint8Array.from(highest),
   };
@@ -80,15 +81,16 @@ export function heatColour(byte, dark) {
 const peak = (cells) => cells.reduce((most, byte) => Math.max(most, byte), 0);
 
 /**
- * The labels of the key axis: tables, or else keys. If they would overlap, hotter and then larger ranges win.
+ * The labels of the key axis: tables and their indexes, or else keys. If they would overlap, hotter and then larger ranges win.
  * @param {Grid} grid @param {number} room the number of labels that fit on the axis @returns {Label[]}
  */
 export function labels({ map, rows, cells }, room) {
   /** @type {Label[]} */
   const all = [];
   for (let row = 0; row < rows; row += 1) {
-    const table = map.tables[row];
-    if (table && table === map.tables[row - 1]) all[all.length - 1].to = row + 1;
+    // An older server names no indexes.
+    const table = map.indexes?.[row] ? `${map.tables[row]}, index ${map.indexes[row]}` : map.tables[row];
+    if (table && table === all.at(-1)?.text) all[all.length - 1].to = row + 1;
     else all.push({ from: row, to: row + 1, text: table ?? map.key_texts[row] });
   }
   const ranked = all

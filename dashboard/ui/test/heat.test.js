@@ -40,6 +40,8 @@ test("a small hot table keeps its label among larger ones, and keys label rows w
   const heat = of([null, "a", "a", "a", "hot", "b", "b", "b"], [1, 9, 9, 9, 254, 9, 9, 9]);
   assert.deepEqual(labels(heat, 8).map((it) => it.text), ["key 0", "a", "hot", "b"]);
   assert.deepEqual(labels(heat, 2).map((it) => it.text), ["key 0", "hot"]);
+  heat.map.indexes = [null, "by_date", "by_date"];
+  assert.deepEqual(labels(heat, 8).map((it) => it.text), ["key 0", "a, index by_date", "a", "hot", "b"]);
 });
 
 test("the time before the first load is cut off", () => {

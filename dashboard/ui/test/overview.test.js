@@ -34,7 +34,7 @@ test("operators add up to moves between stores, also for a minute after they hav
   assert.deepEqual(movesOf(rows, RECENT_MS).map(Object.values), [[4, 5, "replica", 2], [null, 6, "replica", 1], [1, 2, "leader", 1]]);
 });
 
-test("a table is listed once, with its hottest Region", () => {
-  const hottest = [["a", 1], [null, 2], ["a", 3], [null, 4], ["b", 5]].map(([table, region]) => ({ table, region }));
-  assert.deepEqual(hottestTables({ hottest }).map((it) => it.region), [1, 2, 4, 5]);
+test("tables are ranked by their summed load, and idle ones are left out", () => {
+  const row = (id, written_bytes) => ({ id, keyspace: null, name: `table ${id}`, totals: { load: { written_bytes } } });
+  assert.deepEqual(hottestTables([row(1, 5), row(2, 0), row(3, 9)], "writes").map((it) => it.place), ["#/table/3", "#/table/1"]);
 });

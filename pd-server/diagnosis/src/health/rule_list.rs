@@ -19,6 +19,18 @@ impl HealthMonitor {
         name: &str,
         limit: usize,
     ) -> Option<RuleList> {
+        let is_named =
+            |rule: &PlacementRule| name.is_empty() || format!("{}/{}", rule.group_id, rule.id).contains(name);
+        self.rules_where(session, &is_named, limit).await
+    }
+
+    /// Like [`Self::rules`], for any choice of rules.
+    pub async fn rules_where(
+        self: &Arc<Self>,
+        session: &Arc<LeaderSession>,
+        is_named: &(dyn Fn(&PlacementRule) -> bool + Sync),
+        limit: usize,
+    ) -> Option<RuleList> {
         let (unmet, part) = self.read_survey(session, Survey::unmet_rules).await?;
         let planned = session.cluster().ok()?;
         let (written, config) =
@@ -36,8 +48,6 @@ impl HealthMonitor {
             ..PlacementRule::new("pd", "default", TargetRole::Voter, config.max_replicas as i64)
         });
         let state = |rule: &PlacementRule| unmet.get(&(rule.group_id.clone(), rule.id.clone()));
-        let is_named =
-            |rule: &PlacementRule| name.is_empty() || format!("{}/{}", rule.group_id, rule.id).contains(name);
         let shown: Vec<&PlacementRule> = compute_in_place(|| {
             let mut named = written.rules_where(is_named);
             named.extend(configured.as_ref().filter(|rule| is_named(rule)));

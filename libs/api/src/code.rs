@@ -257,7 +257,7 @@ codes! {
     SwitchUnfinished, "SWITCH_UNFINISHED", Degraded, "The switch from tikv/pd is unfinished",
         "Members of tikv/pd remain after a switch. While most of them do, their etcd keeps serving TiDB and its tools, and garbage collection waits.",
         "Immediately.",
-        "Replace the next member, or go back with `pd-ctl adopt --abandon`. Once most members are replaced, remove one whose machine is lost with `pd-ctl member delete name NAME`. After `--adopt`, stop the old members.";
+        "Replace the next member, or go back with `pd-ctl adopt --abandon`. Once most members are replaced, remove one whose machine is lost with `pd-ctl member delete name NAME`. After `--adopt`, stop the old members, or run `pd-ctl adopt --accept-loss` if their machines are already off.";
     TikvPdInstalled, "TIKV_PD_INSTALLED", Degraded, "tikv/pd was installed by accident",
         "tikv/pd has replaced the program file of a running member, or tries to join the group. It cannot start here, so a member that restarts stays down.",
         "Within 15 s, and until a minute after the last attempt to join.",

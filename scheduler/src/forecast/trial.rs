@@ -274,7 +274,7 @@ impl Trial {
             |these: &[Peer], those: &[Peer], store| has_data(these, store) && !has_data(those, store);
         for peer in after.iter().filter(|peer| is_only_in(after, &before.meta.peers, peer.store)) {
             done.moves += 1;
-            done.moved_bytes += before.size_bytes;
+            done.moved_bytes += weight_kib << 10;
             self.work.get_or_insert_with(peer.store, StoreWork::default).received_bytes += before.size_bytes;
             if let Some(store) = stores.get_mut(peer.store) {
                 store.stats.used_bytes = store.stats.used_bytes.saturating_add(disk_bytes);

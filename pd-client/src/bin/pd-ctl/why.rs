@@ -56,7 +56,7 @@ pub fn lines(why: &Why, now_ms: u64) -> Vec<String> {
             why.events.iter().map(|event| format!("  {}  {}", units::moment(event.at_ms), event.text)),
         );
     }
-    lines.extend(why.next.iter().map(|next| format!("next: {next}")));
+    lines.extend(why.next.iter().map(|step| api::next_line(step)));
     lines.iter().map(|line| units::plain(line)).collect()
 }
 
@@ -272,7 +272,7 @@ mod tests {
                 "  store 2 is full",
                 "earlier reasons",
                 "  10 s ago, 3 times: store 3: limit used up",
-                "next: pd-ctl why store 2",
+                "next: pd-ctl why store 2  # explain the state and what PD does",
             ]
         );
     }

@@ -167,7 +167,7 @@ async fn of_members(
     let action = if let Some((index, _)) = find("start tikv/pd in its place") {
         Action::Start(vec![index], Program::TikvPd)
     } else if let Some((_, target)) = find("next: pd-ctl hand-back ").filter(|_| !is_busy) {
-        Action::Run(format!("-u {all} hand-back {target}"))
+        Action::Run(format!("-u {all} hand-back {}", target.split("  # ").next().unwrap_or(target)))
     } else if find("was interrupted, first run `pd-ctl hand-back --in-place`").is_some() && !is_busy {
         Action::Run(format!("-u {all} hand-back --in-place"))
     } else if let Some((index, names)) = find("start this program on the data directories of") {

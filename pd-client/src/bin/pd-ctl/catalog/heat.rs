@@ -58,7 +58,7 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let text = table::lines(header.into(), map.hottest.iter().map(row).collect());
     Ok(CommandOutput::listing(
         session.form,
-        format!("{text}next: pd-ctl why region {}\n", first.region),
+        text + &api::next_line(&format!("pd-ctl why region {}", first.region)) + "\n",
         json,
     ))
 }

@@ -44,7 +44,7 @@ fn lines(loss: &StoreLoss) -> Vec<String> {
     if !loss.named.is_empty() {
         let named: Vec<String> = loss.named.iter().map(u64::to_string).collect();
         lines.push(format!("among them: region {}", named.join(", ")));
-        lines.push(format!("next: pd-ctl why region {}", named[0]));
+        lines.push(api::next_line(&format!("pd-ctl why region {}", named[0])));
     }
     lines.iter().map(|line| units::plain(line)).collect()
 }
@@ -60,6 +60,9 @@ mod tests {
         assert_eq!(lines(&harmless), ["store 4 is not missed"]);
         let lines = lines(&StoreLoss { heard_permille: 995, named: vec![7, 9], ..harmless });
         assert!(lines[1].ends_with("99 %"), "{lines:?}");
-        assert_eq!(lines[2..], ["among them: region 7, 9", "next: pd-ctl why region 7"]);
+        assert_eq!(
+            lines[2..],
+            ["among them: region 7, 9", "next: pd-ctl why region 7  # explain the state of this region"]
+        );
     }
 }

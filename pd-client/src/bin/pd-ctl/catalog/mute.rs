@@ -23,7 +23,8 @@ const SUBJECTS: [Flag; 5] = [
 pub fn mute() -> Command {
     let about =
         "temporarily exclude a known problem from the health status; it is still reported and counted";
-    let mute = Command::new("mute", "<code>", about, Work::Ask(ask_mute))
+    let work = Work::Flow(|session, args| Box::pin(super::ask_about_store(session, args, ask_mute)));
+    let mute = Command::new("mute", "<code>", about, work)
         .flag(Flag::text(
             "for",
             Some("1h"),
@@ -34,7 +35,8 @@ pub fn mute() -> Command {
 }
 
 pub fn unmute() -> Command {
-    let unmute = Command::new("unmute", "<code>", "remove a mute", Work::Ask(ask_unmute));
+    let work = Work::Flow(|session, args| Box::pin(super::ask_about_store(session, args, ask_unmute)));
+    let unmute = Command::new("unmute", "<code>", "remove a mute", work);
     SUBJECTS.into_iter().fold(unmute, Command::flag)
 }
 

@@ -100,7 +100,7 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         }
         None => (check.ok, verdict(&check)),
     };
-    lines.extend(check.next.iter().map(|next| format!("next: {next}")));
+    lines.extend(check.next.iter().map(|step| api::next_line(step)));
     let response =
         CommandOutput::with_json(lines.iter().map(|line| units::plain(line) + "\n").collect(), json);
     Ok(CommandOutput { code: if is_safe { 0 } else { FAILED }, ..response })
@@ -238,7 +238,10 @@ async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Com
     };
     let (next, code) = if check.ok { (unhold, 0) } else { (format!("ok-to-stop {typed}"), FAILED) };
     let reasons = check.reasons.iter().map(|reason| format!("  {reason}"));
-    let lines = [hold_line(&hold), state].into_iter().chain(reasons).chain([format!("next: pd-ctl {next}")]);
+    let lines = [hold_line(&hold), state]
+        .into_iter()
+        .chain(reasons)
+        .chain([api::next_line(&format!("pd-ctl {next}"))]);
     Ok(CommandOutput {
         code,
         ..CommandOutput::with_json(lines.map(|line| units::plain(&line) + "\n").collect(), json)

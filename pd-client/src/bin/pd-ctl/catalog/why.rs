@@ -30,7 +30,7 @@ pub fn command() -> Command {
             )),
             Command::new(
                 "store",
-                "<store_id|label=value>...",
+                super::SELECTOR,
                 "explain the state and scheduling of a store",
                 Work::Flow(|session, args| Box::pin(of_stores(session, args))),
             ),
@@ -46,6 +46,7 @@ pub fn command() -> Command {
 }
 
 async fn of_region(session: Session, args: Args) -> Result<CommandOutput, Failure> {
+    let args = super::with_store_id(&session, args).await?;
     let [id] = args.exactly()?;
     let id = number_or(id, "region_id should be a number")?;
     let not = args.flag("store").map(|store| number_or(store, "store_id should be a number")).transpose()?;

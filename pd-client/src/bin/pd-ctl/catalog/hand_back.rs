@@ -486,11 +486,18 @@ pub fn skip_ids(cluster_id: u64, records: &mut BTreeMap<Bytes, Bytes>) -> u64 {
     let now_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos() as u64);
     let bound_ns = number(keys.timestamp());
     let skipped = [
-        (keys.alloc_id(), continue_above(number(keys.alloc_id()), IDS_SKIPPED, bound_ns, now_ns)),
+        (keys.alloc_id(), above_other_group(number(keys.alloc_id()), bound_ns, now_ns)),
         (keys.keyspace_alloc_id(), number(keys.keyspace_alloc_id()).saturating_add(KEYSPACES_MAX as u64)),
     ];
     records.extend(skipped.map(|(key, id)| (key.into(), id.to_be_bytes().to_vec().into())));
     bound_ns
+}
+
+/// A group that took these records over has skipped IDs itself, at about the time of their timestamp bound.
+/// Repeating that step first keeps the result above its IDs, even if this machine's clock is far behind.
+fn above_other_group(last_id: u64, bound_ns: u64, now_ns: u64) -> u64 {
+    let its_first = continue_above(last_id, IDS_SKIPPED, bound_ns, bound_ns);
+    continue_above(its_first, IDS_SKIPPED, bound_ns, now_ns)
 }
 
 /// The result if there is neither this group nor the file, but a tikv/pd.
@@ -536,4 +543,24 @@ fn cluster_id(state: &HandBack) -> Result<u64, Failure> {
 
 pub fn local(error: pd_client::Error) -> Failure {
     Failure::local(format!("{error}\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_continue_above_those_of_an_abandoned_group() {
+        const MINUTE_NS: u64 = 60_000_000_000;
+        let switched_ns = 30_000_000 * MINUTE_NS;
+        let by_clock = continue_above(0, IDS_SKIPPED, switched_ns, switched_ns);
+        // An earlier switch or a tool may have left the last ID ahead of the clock.
+        for last_id in [3_000, by_clock + 1] {
+            let its_first = continue_above(last_id, IDS_SKIPPED, switched_ns, switched_ns);
+            for now_ns in [switched_ns - 60 * MINUTE_NS, switched_ns, switched_ns + MINUTE_NS] {
+                let next = above_other_group(last_id, switched_ns, now_ns);
+                assert!(next > its_first + 1_000_000, "{last_id} at {now_ns}: {next}");
+            }
+        }
+    }
 }

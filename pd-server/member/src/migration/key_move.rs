@@ -105,7 +105,12 @@ impl Migration {
             self.accepts_loss.store(false, Relaxed);
             return Ok(None);
         }
+        let responding = offers.len();
         let (offers, seen) = tokio::join!(self.offers(switch, true), self.revision_at(switch, &unreplaced));
+        // A survivor that was just replaced can seal its files only once it has joined.
+        if accepts_loss && offers.len() < responding {
+            return Ok(None);
+        }
         let source = match accepts_loss {
             true => offers.iter().max_by_key(|offer| (offer.files.term, offer.files.index)),
             // A member that is ahead of these logs shows that one of them is an old copy.

@@ -133,7 +133,8 @@ impl Facts<'_> {
 fn tidb_dashboard(facts: &Facts<'_>) -> Option<String> {
     (facts.settings["pd-server"]["dashboard-address"] != "none").then(|| {
         "The embedded TiDB Dashboard goes away, with its pages for slow queries and Top SQL, and its saved profiles \
-         and heat map. Deploy the standalone one first (docs/dashboards.md)."
+         and heat map. Deploy the standalone one first (docs/dashboards.md). After the switch, run \
+         `pd-ctl config set tidb-dashboard-url URL`, so that old bookmarks lead to it."
             .to_owned()
     })
 }
@@ -265,7 +266,7 @@ mod tests {
         let member = Member { name: "pd1".to_owned(), leader_priority: 4, ..Member::default() };
         let all = tasks(&settings, &records, vec![member]);
         assert_eq!(all.len(), TASKS.len(), "{all:#?}");
-        for named in ["standalone", "(schedule.max-merge-region-size)", "(GetRegions)", "(pd1 = 4)"] {
+        for named in ["tidb-dashboard-url", "(schedule.max-merge-region-size)", "(GetRegions)", "(pd1 = 4)"] {
             assert!(all.concat().contains(named), "{named} is not in {all:#?}");
         }
     }

@@ -31,7 +31,7 @@ pub struct MuteRequest {
     #[serde(default)]
     pub subject: Option<Subject>,
     /// Duration in seconds, at most 7 days, or 10 years for `OPEN_ACCESS`.
-    #[schema(minimum = 1, maximum = 604_800)]
+    #[schema(minimum = 1, maximum = 315_360_000)]
     pub for_s: u64,
     /// Who mutes it, in 1 to 64 characters.
     #[schema(min_length = 1, max_length = 64)]

@@ -38,6 +38,12 @@ fn select<'a>(selector: &str, stores: impl Iterator<Item = &'a Store> + Clone) -
         }
     }
     if !labels.is_empty() {
+        // People would expect the labels to narrow the host down, but they would add stores elsewhere.
+        if has_host(selector) {
+            return Err(format!(
+                "{selector:?} has both a host and a label; name the stores by address instead"
+            ));
+        }
         let matching = stores.filter(|store| labels.iter().all(|(key, values)| has(store, key, values)));
         let matching: Vec<u64> = matching.map(|store| store.id).collect();
         if matching.is_empty() {
@@ -86,8 +92,13 @@ fn bare_host(term: &str) -> Option<String> {
 
 /// Whether a selector has a label or a host, and not only single stores.
 pub(super) fn names_place(selector: &str) -> bool {
-    let is_host = |term: &str| term.parse::<u64>().is_err() && bare_host(term).is_some();
-    selector.contains('=') || selector.split(',').map(str::trim).any(is_host)
+    selector.contains('=') || has_host(selector)
+}
+
+fn has_host(selector: &str) -> bool {
+    let is_host =
+        |term: &str| !term.contains('=') && term.parse::<u64>().is_err() && bare_host(term).is_some();
+    selector.split(',').map(str::trim).any(is_host)
 }
 
 /// The stores for a sentence: by ID if there are few, otherwise as a number.
@@ -132,10 +143,11 @@ mod tests {
     #[test]
     fn an_address_names_one_store_and_a_host_all_of_its_stores() {
         let store = |id, address: &str| Store { id, address: address.into(), ..Store::default() };
+        let tiflash = proto::metapb::StoreLabel { key: "engine".into(), value: "tiflash".into() };
         let stores = [
             Store { physically_destroyed: true, ..store(1, "10.0.0.1:20160") },
             store(2, "10.0.0.1:20160"),
-            store(3, "10.0.0.1:3930"),
+            Store { labels: vec![tiflash], ..store(3, "10.0.0.1:3930") },
             store(4, "10.0.0.11:20160"),
             store(5, "kv-0.example:20160"),
             store(6, "[2001:db8::1]:20160"),
@@ -147,10 +159,12 @@ mod tests {
             ("10.0.0.1", vec![2, 3], true),
             ("KV-0.example,4", vec![4, 5], true),
             ("2001:db8::1", vec![6], true),
+            ("10.0.0.11:20160,engine=tiflash", vec![3, 4], true),
         ] {
             assert_eq!((selected(selector), names_place(selector)), (Ok(ids), is_place), "{selector}");
         }
         assert!(selected("10.0.0.1:9000").unwrap_err().ends_with("10.0.0.1:20160, 10.0.0.1:3930"));
+        assert!(selected("10.0.0.1,engine=tiflash").unwrap_err().contains("both a host and a label"));
         assert!(selected("10.0.0.2").is_err() && selected("kv-0").is_err());
     }
 }

@@ -33,7 +33,7 @@ impl Survey {
         for (region, problem) in self.pages.iter().flat_map(|page| page.problems.regions()) {
             if problem.worst.is_some_and(|worst| worst <= RegionProblem::Short) {
                 short.insert(region.region);
-            } else if problem.worst.is_some() && !problem.may_be_move(self.input.at) {
+            } else if !problem.may_be_move(self.input.at) {
                 stuck.insert(region.region);
             }
         }

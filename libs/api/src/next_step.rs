@@ -55,6 +55,8 @@ const PURPOSES: &[(&str, &str)] = &[
     ("pd-ctl hand-back ..", "finish the return to tikv/pd"),
     ("pd-ctl adopt --abandon ..", "only if you want to stay with tikv/pd"),
     ("pd-ctl recover ..", "only if the old group and its snapshots are lost"),
+    ("pd-ctl snapshot restore ..", "prepare the first member of the new group"),
+    ("make simulate ..", "run the planner on this copy"),
     ("pd-server ..", "add a member"),
     ("store --pd ..", "start the first store"),
     ("tiup cluster patch ..", "install pd-rs again"),
@@ -70,6 +72,17 @@ pub fn next_line(step: &str) -> String {
     match PURPOSES.iter().find(|(pattern, _)| is_match(pattern, step)) {
         Some((_, purpose)) => format!("next: {step}  # {purpose}"),
         None => format!("next: {step}"),
+    }
+}
+
+/// The words of a pasted command without its purpose, which zsh and pd-ctl's own shell pass on as arguments.
+/// Any other `#` stays, because it can be a key.
+#[must_use]
+pub fn without_purpose(words: &[String]) -> &[String] {
+    let is_purpose = |text: String| PURPOSES.iter().any(|(_, purpose)| *purpose == text);
+    match words.iter().rposition(|word| word == "#") {
+        Some(at) if is_purpose(words[at + 1..].join(" ")) => &words[..at],
+        Some(_) | None => words,
     }
 }
 

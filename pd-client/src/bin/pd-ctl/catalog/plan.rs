@@ -86,7 +86,7 @@ async fn join(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         _ if !forecast.complete => "",
         (0, false) => {
             "a store without labels may get no replicas, or the stores hold too little data to balance\n\
-                       next: repeat this with the labels of the new store, such as --labels zone=z1\n"
+                       next: to see what the new store would get, repeat this with its labels, such as --labels zone=z1\n"
         }
         (0, true) => {
             "the placement rules allow no replicas with these labels, or the stores hold too little data to balance\n"

@@ -120,9 +120,8 @@ async fn dump(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     // Half a dump would block the next attempt.
     written.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
     let directory = directory.display();
-    Ok(CommandOutput::words(format!(
-        "{directory}: dumped\nnext: make simulate CASE=live ARGS=\"--cluster {directory}\"\n"
-    )))
+    let next = api::next_line(&format!("make simulate CASE=live ARGS=\"--cluster {directory}\""));
+    Ok(CommandOutput::words(format!("{directory}: dumped\n{next}\n")))
 }
 
 /// Saves the snapshot of one member, in the place of an older file.
@@ -208,7 +207,7 @@ fn restore(args: &Args) -> Result<CommandOutput, Failure> {
     let copied = copied.and_then(|_| draft.file.sync_all());
     copied.and_then(|()| draft.keep(&target)).map_err(|error| failed(&directory, &error))?;
     Ok(CommandOutput::words(format!(
-        "{}: {text}\nnext: start one pd-server with --data-dir {} and without --join, and let the others join it\n",
+        "{}: {text}\nnext: to form the new group, start one pd-server with --data-dir {} and without --join, and let the others join it\n",
         directory.display(),
         directory.display()
     )))

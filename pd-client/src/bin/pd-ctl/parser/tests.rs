@@ -96,6 +96,16 @@ fn a_command_without_its_group_is_found() {
 }
 
 #[test]
+fn a_suggested_command_can_be_pasted_with_its_purpose() {
+    for command in ["store", "why store zone=z1", "store delete 4 --lost"] {
+        let line = api::next_line(&format!("pd-ctl {command}"));
+        assert!(line.contains('#'), "{line}");
+        assert_eq!(described(line.strip_prefix("next: pd-ctl ").unwrap()), described(command));
+    }
+    assert_eq!(parsed("region keys # z").unwrap().args.words, ["#", "z"]);
+}
+
+#[test]
 fn a_command_of_other_tools_leads_to_ours() {
     for (line, ours) in [
         ("store list", "`pd-ctl -o table store`"),

@@ -217,8 +217,8 @@ fn text(path: &Path, cluster: &ClusterFacts, missing: &BTreeMap<u64, u64>, now_m
 fn ending(path: &Path, notes: &[String]) -> String {
     let lost: String = LOST.iter().map(|lost| format!("  {lost}\n")).collect();
     let notes: String = notes.iter().map(|note| format!("note: {note}\n")).collect();
-    let next = format!("next: pd-ctl snapshot restore {} --data-dir DIR\n", path.display());
-    format!("\nlost:\n{lost}\n{notes}{next}")
+    let next = api::next_line(&format!("pd-ctl snapshot restore {} --data-dir DIR", path.display()));
+    format!("\nlost:\n{lost}\n{notes}{next}\n")
 }
 
 #[cfg(test)]

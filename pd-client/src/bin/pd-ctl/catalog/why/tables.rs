@@ -96,7 +96,7 @@ fn of_table(why: &WhyTable) -> String {
     };
     let header = ["RULE", "COVERS", "REQUIRES", "STATE"].map(str::to_owned);
     text += &format!("\n{}", table::lines(header.into(), why.rules.rows.iter().map(rule).collect()));
-    text.extend(why.next.iter().map(|next| format!("next: {}\n", units::plain(next))));
+    text.extend(why.next.iter().map(|step| units::plain(&api::next_line(step)) + "\n"));
     text
 }
 

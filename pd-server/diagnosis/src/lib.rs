@@ -1,5 +1,5 @@
 //! Explains a cluster to people: its [`health`], the list of [`events`], the [`heat_map`] and TiDB's
-//! [`tables`].
+//! [`tables`] and [servers](tidb_servers).
 //!
 //! This crate does not know gRPC calls or HTTP routes.
 
@@ -7,3 +7,4 @@ pub mod events;
 pub mod health;
 pub mod heat_map;
 pub mod tables;
+pub mod tidb_servers;

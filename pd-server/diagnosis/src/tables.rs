@@ -20,10 +20,12 @@ use hyper_util::rt::TokioExecutor;
 use input::key_text::{Style, Table, index_of};
 use parking_lot::Mutex;
 use pd_kv::redaction::user_data;
-use pd_kv::state::{KeyRange, Kv, PageLimit};
+use pd_kv::state::Kv;
 use serde::Deserialize;
 use tls::{Connector, Protocol, Tls};
 use tokio::time::timeout;
+
+use crate::tidb_servers;
 
 /// Most names in memory. When there are more, all are dropped.
 const KEPT_MAX: usize = 10_000;
@@ -95,12 +97,6 @@ enum Part {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no TiDB responds on its status port, so tables can only be found by their IDs")]
 pub struct NoTidb;
-
-#[derive(Deserialize)]
-struct Registered {
-    ip: String,
-    status_port: u16,
-}
 
 #[derive(Deserialize)]
 struct TableOfDatabase {
@@ -260,6 +256,21 @@ impl Named {
     }
 }
 
+/// Replaces the partitions among `tables` by their tables, as far as they are known. This spares TiDB from
+/// sending the definition of all partitions for each of them.
+fn owners(tables: BTreeSet<Table>, known: &BTreeMap<Table, Known>) -> BTreeSet<Table> {
+    let infos = known.values().filter_map(|(named, _)| named.as_ref()).map(|named| &*named.info);
+    let partitioned: BTreeMap<Table, &TableInfo> =
+        infos.filter(|info| !info.partitions.is_empty()).map(|info| (info.table, info)).collect();
+    let owner = |table: Table| {
+        let found = partitioned
+            .values()
+            .find(|info| info.table.keyspace == table.keyspace && info.partitions.contains(&table.id));
+        found.map_or(table, |info| info.table)
+    };
+    tables.into_iter().map(owner).collect()
+}
+
 impl TableNames {
     pub fn new(kv: Kv, tls: &Tls) -> Self {
         let client =
@@ -385,21 +396,10 @@ impl Shared {
         }))
     }
 
-    /// The status URLs of the running TiDB servers. Each has an `info` key, and a `ttl` key with a lease.
+    /// The status URLs of some running TiDB servers.
     async fn servers(&self, keyspace: Option<u32>) -> Vec<String> {
-        let root = keyspace.map(|id| format!("/keyspaces/tidb/{id}")).unwrap_or_default();
-        let range = KeyRange::prefix(format!("{root}/topology/tidb/"));
-        let read = move |kv: &Kv| kv.first(&range, PageLimit { keys: 2_000, bytes: 1 << 20 }, kv.revision());
-        let keys = self.kv.read_for_display(REQUEST_TIMEOUT, read).await.unwrap_or_default();
-        let url = |pair: &[pd_kv::state::KeyValue]| {
-            let server = pair[0].key.strip_suffix(b"/info")?;
-            let Registered { ip, status_port } = serde_json::from_slice(&pair[0].value).ok()?;
-            let host = if ip.contains(':') { format!("[{ip}]") } else { ip };
-            let is_running = pair[1].key.strip_suffix(b"/ttl") == Some(server);
-            let host = url::Host::parse(&host).ok().filter(|_| is_running)?;
-            Some(format!("{}://{host}:{status_port}", self.scheme))
-        };
-        keys.windows(2).filter_map(url).take(SERVERS_MAX).collect()
+        let addresses = tidb_servers::status_addresses(&self.kv, keyspace, REQUEST_TIMEOUT).await;
+        addresses.iter().take(SERVERS_MAX).map(|address| format!("{}://{address}", self.scheme)).collect()
     }
 
     /// The response of the first server that sends one. `None` if that server does not know the table.

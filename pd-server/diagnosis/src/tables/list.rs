@@ -11,7 +11,7 @@ use pd_kv::state::compute_in_place;
 use scheduler::{RegionCursor, RegionReader, Time};
 
 use super::sum::{Sum, Summed};
-use super::{Names, TableInfo, TableNames};
+use super::{Names, TableInfo, TableNames, owners};
 
 /// The size, and the three kinds of load.
 const MEASURES: usize = 4;
@@ -59,7 +59,13 @@ impl TableSums {
 
     pub async fn list(mut self, tables: &TableNames, as_of_ms: u64) -> TableList {
         for round in 0..ROUNDS {
-            let asked = compute_in_place(|| if round == 0 { self.samples() } else { self.leading() });
+            let asked = compute_in_place(|| {
+                if round > 0 {
+                    return self.leading();
+                }
+                let samples = self.samples();
+                owners(samples, &tables.0.known.lock())
+            });
             let keys: Vec<Vec<u8>> = asked.into_iter().map(Table::start_key).collect();
             let names = tables.of_keys(keys).await;
             compute_in_place(|| self.join(&names));
@@ -107,7 +113,8 @@ impl TableSums {
     pub(super) fn join(&mut self, names: &Names) {
         for named in names.0.values() {
             let info = &named.info;
-            if self.joined.insert(info.table, Arc::clone(info)).is_none() {
+            // Names are cached, so another definition of the same table can have further partitions.
+            if self.joined.insert(info.table, Arc::clone(info)).is_none_or(|old| !Arc::ptr_eq(&old, info)) {
                 let mut whole = Sum::default();
                 info.ids().filter_map(|table| self.sums.remove(&table)).for_each(|sum| whole.add(&sum));
                 self.sums.insert(info.table, whole);

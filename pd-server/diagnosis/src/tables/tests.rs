@@ -118,6 +118,8 @@ fn many_small_partitions_are_found_and_count_as_one_table() {
     let mut sums = TableSums::read(planner.reader(), NOW);
     assert_eq!(rows(&sums).len(), 25);
     let named = names(&info, &sums.samples());
+    // A cached definition lacks the newest partitions.
+    sums.join(&names(&orders(500, 101..=290), &BTreeSet::from([table(500)])));
     sums.join(&named);
     let row = rows(&sums).pop().unwrap();
     assert_eq!(
@@ -125,6 +127,11 @@ fn many_small_partitions_are_found_and_count_as_one_table() {
         ("shop.orders", 200, 200 * MIB)
     );
     assert_eq!(explained(&planner, info).table, row);
+
+    let known: BTreeMap<Table, Known> =
+        named.0.into_iter().map(|(table, named)| (table, (Some(named), Instant::now()))).collect();
+    let asked = owners(BTreeSet::from([7, 101, 300].map(table)), &known);
+    assert_eq!(asked, BTreeSet::from([7, 500].map(table)));
 }
 
 #[test]

@@ -11,7 +11,6 @@ mod meter;
 mod operators;
 mod safe_points;
 mod stores;
-mod tidb_servers;
 mod view;
 
 use std::io;
@@ -144,7 +143,7 @@ impl Source for PageSource {
                 ),
                 app.health_monitor.health(),
                 safe_points::read(&app),
-                tidb_servers::read(&app)
+                pd_diagnosis::tidb_servers::rows(&app.pd.kv)
             );
             let as_of_ms = now_ms();
             let health = view.as_ref().map_or(&own_health, |view| &view.health);

@@ -46,6 +46,7 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
     };
     let base = format!("assets/{}/", assets.hash);
     let tidb_dashboard = snapshot.members.as_ref().and_then(|members| members.tidb_dashboard_url.as_deref());
+    let conditions = serde_json::json!(api::step_conditions().collect::<Vec<_>>()).to_string();
     let values = [
         ("base", base.as_str()),
         ("api", "pd/api/v2/"),
@@ -61,6 +62,7 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
         ),
         ("member", &html::text(&snapshot.member)),
         ("tidb_dashboard", &html::text(tidb_dashboard.unwrap_or_default())),
+        ("conditions", &html::text(&conditions)),
         ("as_of", &as_of),
         ("as_of_ms", &now_ms.to_string()),
     ];
@@ -127,6 +129,9 @@ fn push_cause(out: &mut String, checks: &[&Check], now_ms: u64) {
     );
     for command in &worst.next {
         let _ = write!(out, "<span class=\"command\"><code>{}</code></span>", html::text(command));
+        if let Some(condition) = api::step_condition(command) {
+            let _ = write!(out, "<span class=\"quiet\">{condition}</span>");
+        }
     }
     out.push_str("</div>");
     if let Some(outlook) = checks.iter().find_map(|check| check.outlook.as_ref()) {

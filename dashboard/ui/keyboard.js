@@ -244,8 +244,8 @@ export function candidates(text) {
   }
   const selector = text.replaceAll(" ", "");
   if (SELECTOR.test(selector)) found.push([`#/store/${encodeURIComponent(selector)}`, `stores ${selector}`]);
-  else if (TABLE.test(text)) found.push([`#/keys?${new URLSearchParams({ table: text })}`, `the table ${text.replace(/^table /, "")}`]);
-  else if (NAME.test(text) && !named) found.push([`#/keys?${new URLSearchParams({ table: text, else: "key" })}`, `the table ${text}`]);
+  else if (TABLE.test(text)) found.push([`#/table/${encodeURIComponent(text)}`, `the table ${text.replace(/^table /, "")}`]);
+  else if (NAME.test(text) && !named) found.push([`#/table/${encodeURIComponent(text)}?else=key`, `the table ${text}`]);
   found.push([`#/keys?key=${keyHex(text)}`, `the key ${text}`]);
   return found;
 }

@@ -159,11 +159,25 @@ export function command(text) {
     { type: "button", class: "copy", "aria-label": `Copy: ${text}`, onclick: () => copy(text, button) },
     () => (copied.value?.text === text ? copied.value.word : "copy"),
   );
-  const [, page, argument] = /^pd-ctl why (store|region) ([\w=,./-]+)$/.exec(text) ?? [];
+  const [, page, argument] = /^pd-ctl why (store|region) ([\w=,.:/-]+)$/.exec(text) ?? [];
   const place = page && `#/${page}/${encodeURIComponent(argument)}`;
   const code = h("code", null, text);
   const isElsewhere = place && place !== location.hash.split("?")[0];
   return h("span", { class: "command" }, isElsewhere ? h("a", { href: `${place}?why=1` }, code) : code, button);
+}
+
+/** A command that the server suggests, with its condition if it is not always right. @param {string} text */
+export function suggestion(text) {
+  const condition = conditionOf(text, JSON.parse(document.documentElement.dataset.conditions || "[]"));
+  return condition ? h("span", { class: "conditional" }, command(text), h("span", { class: "quiet" }, condition)) : command(text);
+}
+
+/** In a pattern, `*` stands for one word and `..` for all the rest. @param {string} text @param {[string, string][]} conditions */
+export function conditionOf(text, conditions) {
+  const words = text.split(" ");
+  const matches = (/** @type {string[]} */ wanted) =>
+    wanted.every((word, at) => word === "*" || word === ".." || word === words[at]) && (wanted.includes("..") || wanted.length === words.length);
+  return conditions.find(([pattern]) => matches(pattern.split(" ")))?.[1];
 }
 
 /**

@@ -137,7 +137,7 @@ export const traffic = ({ load }) => (load ? load.written_bytes + load.read_byte
 export const labelText = (row) => Object.entries(row.labels).map((label) => label.join("=")).join(" ");
 
 /**
- * Whether a selector such as `4,7` or `zone=z1` names a store. As on the server, the values of one label add up, and
+ * Whether a selector such as `4,10.0.0.7` or `zone=z1` names a store. As on the server, the values of one label add up, and
  * different labels narrow the selection.
  * @param {string} selector @param {StoreRow} row
  */
@@ -146,5 +146,8 @@ export function selects(selector, row) {
   const own = Object.entries(row.labels).map((label) => label.join("=").toLowerCase());
   const keys = terms.filter((term) => term.includes("=")).map((term) => term.slice(0, term.indexOf("=") + 1));
   const matches = (/** @type {string} */ key) => own.some((label) => label.startsWith(key) && terms.includes(label));
-  return terms.includes(String(row.id)) || (keys.length > 0 && keys.every(matches));
+  const address = row.address.toLowerCase();
+  const host = address.replace(/:\d+$/, "");
+  const names = [String(row.id), address, host, host.replace(/^\[|\]$/g, "")];
+  return names.some((name) => terms.includes(name)) || (keys.length > 0 && keys.every(matches));
 }

@@ -73,6 +73,7 @@ async function answer(state, url, response) {
       leader: "?",
       member: "pd-2",
       tidb_dashboard: state.tidbDashboard,
+      conditions: JSON.stringify([["pd-ctl hold ..", "only if the stop is planned"]]).replaceAll('"', "&quot;"),
       as_of: "?",
       as_of_ms: String(Date.now()),
     };
@@ -114,8 +115,7 @@ function api(state, path, url, response, headers) {
     return json(503, { code: "TOO_MANY_STREAMS", message: "64 streams are open", retry_after_ms: 10_000 });
   if (path === "stream") return stream(state, url, response, headers);
   if (path === "why/balance") return older ? json(404, { code: "NOT_FOUND", message: `there is no ${path} here` }) : json(200, balance(name));
-  if (path === "why/table") return json(200, whyTable(url.searchParams, name));
-  if (path.startsWith("why/")) {
+  if (path.startsWith("why/") && path !== "why/table") {
     const [, kind, id] = path.split("/");
     return id === "404"
       ? json(404, { code: "NO_SUCH_REGION", message: `no ${kind} ${id} is known` })
@@ -124,11 +124,11 @@ function api(state, path, url, response, headers) {
   if (path.startsWith("loss/store/")) return json(200, loss(decodeURIComponent(path.split("/")[2])));
   const past = { events, heat, rules, tables }[path];
   if (past && !older) return json(200, past(url.searchParams, name, answers.recent));
-  if (path === "table" && !older) {
+  if (["table", "why/table"].includes(path) && !older) {
     const asked = url.searchParams.get("name");
     if (asked === "items") return json(400, { code: "BAD_PARAMETER", message: 'several databases have a table "items": shop.items, archive.items' });
     const isKnown = [ORDERS.name, "orders", "t_118", "118"].includes(asked);
-    return isKnown ? json(200, ORDERS) : json(404, { code: "NOT_FOUND", message: `TiDB has no table "${asked}"` });
+    return isKnown ? json(200, path === "table" ? ORDERS : whyTable(url.searchParams, name)) : json(404, { code: "NOT_FOUND", message: `TiDB has no table "${asked}"` });
   }
   if (path === "stats" && url.searchParams.has("store"))
     return older ? json(400, { code: "BAD_PARAMETER", message: "store is not known here" }) : json(200, storeStats());

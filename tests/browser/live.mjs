@@ -103,7 +103,7 @@ export async function budget(browser, url) {
   await page.locator('body[data-page="overview"] main .figure').first().waitFor();
   // The health status and the picture wait neither for the modules of shortcuts, other members and the other panels, nor for
   // their requests. These may or may not have arrived by now, so they never count. Icons are part of the style sheet.
-  const later = /\/(keyboard|keytext|endpoints|overview-(events|figures|tables|work)|event-list|timeline|time-axis|polled)\.js$|\/pd\/api\/|<svg/;
+  const later = /\/(keyboard|keytext|endpoints|overview-(events|figures|tables|work)|table-totals|event-list|timeline|time-axis|polled)\.js$|\/pd\/api\/|<svg/;
   const first = [...paths].filter(([, path]) => !later.test(path));
   for (const deadline = Date.now() + TIMEOUT_MS; first.some(([id]) => !sizes.has(id)); await page.waitForTimeout(50))
     assert.ok(Date.now() < deadline, "a file of the first view has not arrived");

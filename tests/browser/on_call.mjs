@@ -49,6 +49,7 @@ async function lostZone(context, server) {
   await waitForText(page, ".subtitle", /^Draining/);
   await waitForText(page, ".terms", /Loadwrites 30 MiB\/sreads 2 KiB\/s1,200 queries\/s/);
   await go(page, "overview");
+  await waitForText(page, ".cause .conditional", /^pd-ctl hold zone=z1 .*only if the stop is planned$/);
   await page.locator(".cause .command a", { hasText: "pd-ctl why store zone=z1" }).click();
   await waitForText(page, "#why-summary", /^stores zone=z1 /);
   await waitForText(page, ".events", /store 1 is disconnected/);
@@ -88,6 +89,8 @@ async function hotTable(context, server) {
   await until(page, () => document.querySelectorAll(".hottest tbody tr").length === 1);
   await until(page, () => document.activeElement.matches(".heat canvas"));
   await search(page, "shop.orders");
+  await waitForText(page, "#table-summary", /^shop\.orders has /);
+  await page.getByRole("link", { name: "Heat map" }).click();
   await until(page, (it) => location.hash.includes(it), ORDERS.start_hex);
   assert.deepEqual(await stretch(page), [ORDERS.start_hex, ORDERS.end_hex]);
   await waitForText(page, ".heat .tables", /^shop\.orders$/);
@@ -105,9 +108,9 @@ async function hotTable(context, server) {
     ["keyspace 1, table 118", "?keyspace=1&name=118"],
     ["shop.orders (partition p1)", "?name=shop.orders"],
   ]) {
-    const [lookup] = await Promise.all([page.waitForRequest(/v2\/table/), search(page, text)]);
+    const [lookup] = await Promise.all([page.waitForRequest(/v2\/why\/table/), search(page, text)]);
     assert.equal(new URL(lookup.url()).search, sent);
-    await until(page, (it) => location.hash.includes(it), ORDERS.start_hex);
+    await waitForText(page, "#table-summary", /^shop\.orders has /);
   }
   await go(page, "keys?metric=queries");
   await waitForText(page, ".hottest tbody", /52,000 queries\/s/);

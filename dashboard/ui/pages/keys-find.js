@@ -4,39 +4,41 @@ import { effect, h } from "../lib/dom.js";
 import { format, withParameters } from "../lib/router.js";
 import { keyHex } from "../keytext.js";
 import { empty, panel } from "../parts.js";
-import { optional, pending } from "../polled.js";
+import { pending, polled } from "../polled.js";
 
 /** How often the page repeats a lookup that failed. */
 const AGAIN_MS = 30_000;
 
 /** The query for a name as the page prints it, such as `keyspace 1, shop.orders (partition p1)`. @param {string} text */
-function query(text) {
+export function tableQuery(text) {
   const [, keyspace, name] = /^(?:keyspace (\d+), *)?(?:table (?=\d+$))?(.*?)(?: \(partition .*\))?$/s.exec(text) ?? [];
   return new URLSearchParams({ ...(keyspace && { keyspace }), name });
 }
 
+/** @param {string} text */
+export const keyPlace = (text) => `#/keys?key=${keyHex(text)}`;
+
 /**
- * With the parameter `else=key`, a name that no table has is searched as a key.
- * @param {import("../lib/router.js").Place} place @param {string} name such as `shop.orders`, `orders` or `t_118`
+ * Says why a lookup has found no single table, and what to try instead. Null unless that is its error.
+ * @param {any} error @param {string} name @param {(table: string) => string} placeOf
  */
+export function notFound(error, name, placeOf) {
+  if (![400, 404].includes(error?.details?.status)) return null;
+  // If several databases have such a table, the message names them.
+  const candidates = String(error.message).split(/[\s,;"]+/).filter((word) => word.toLowerCase().endsWith(`.${name.toLowerCase()}`));
+  const links = [...new Set(candidates)].map((table) => h("a", { class: "chip", href: placeOf(table) }, table));
+  return [empty(error.message), h("p", { class: "next" }, ...links, h("a", { href: keyPlace(name) }, "Search for this text as a key"))];
+}
+
+/** @param {import("../lib/router.js").Place} place @param {string} name such as `shop.orders`, `orders` or `t_118` */
 export function findTable(place, name) {
-  /** @type {import("../polled.js").Optional<import("../types.d.ts").TableRange>} */
-  const table = optional(() => `table?${query(name)}`, AGAIN_MS);
-  const instead = (/** @type {Record<string, string>} */ changes) => format(withParameters(place, { table: null, else: null, ...changes }));
-  const asKey = instead({ key: keyHex(name) });
+  /** @type {import("../polled.js").Polled<import("../types.d.ts").TableRange>} */
+  const table = polled(() => `table?${tableQuery(name)}`, AGAIN_MS);
+  const instead = (/** @type {Record<string, string>} */ changes) => format(withParameters(place, { table: null, ...changes }));
   effect(() => {
     const found = table.response.value;
     // Replace the address, so that the browser's back button does not return to this lookup.
     if (found) location.replace(instead({ start: found.start_hex, end: found.end_hex }));
-    else if (table.absent() && place.parameters.get("else") === "key") location.replace(asKey);
   });
-  const result = () => {
-    const error = table.error.value;
-    if (![400, 404].includes(error?.details?.status)) return pending(table)();
-    // If several databases have such a table, the message names them.
-    const candidates = String(error.message).split(/[\s,;"]+/).filter((word) => word.toLowerCase().endsWith(`.${name.toLowerCase()}`));
-    const links = [...new Set(candidates)].map((table) => h("a", { class: "chip", href: instead({ table }) }, table));
-    return [empty(error.message), h("p", { class: "next" }, ...links, h("a", { href: asKey }, "Search for this text as a key"))];
-  };
-  return panel(`Table ${name}`, result);
+  return panel(`Table ${name}`, () => notFound(table.error.value, name, (table) => instead({ table })) ?? pending(table)());
 }

@@ -226,7 +226,7 @@ function sorted(all, column, direction) {
  */
 function filtered(all, text) {
   if (text === "") return all;
-  const selected = /[=,]/.test(text) ? all.filter(({ row }) => selects(text, row)) : [];
+  const selected = /[=,.:]/.test(text) ? all.filter(({ row }) => selects(text, row)) : [];
   const words = (/** @type {Store} */ { row, conditions }) =>
     [`store ${row.id}`, row.address, row.state, row.node_state, row.liveness, ...conditions.map(({ word }) => word), labelText(row)].join(" ");
   return selected.length ? selected : all.filter((it) => words(it).toLowerCase().includes(text.toLowerCase()));

@@ -2,8 +2,9 @@
 
 import { each, effect, h, signal } from "../lib/dom.js";
 import { amount, bytes, count } from "../lib/format.js";
-import { ago, command, empty, fact, panel, rowsTable, showMore, state, storeLink, subjectPlace, withTools } from "../parts.js";
+import { ago, fact, panel, rowsTable, showMore, state, storeLink, subjectPlace, suggestion, withTools } from "../parts.js";
 import { pending, polled } from "../polled.js";
+import { keyPlace, notFound, tableQuery } from "./keys-find.js";
 import { LOAD_HEADS, loadCells, numberCell, totalCells } from "./table-totals.js";
 
 /** @typedef {import("../lib/router.js").Place} Place */
@@ -19,13 +20,17 @@ export const topics = [];
 /** @param {Place} place */
 export const title = (place) => `Table ${place.argument || "?"}`;
 
-/** @param {Place} place */
+/** With the parameter `else=key`, a name that no table has is searched as a key. @param {Place} place */
 export function page({ argument: name, parameters }) {
-  const keyspace = parameters.get("keyspace");
+  const [query, keyspace] = [tableQuery(name), parameters.get("keyspace")];
+  if (keyspace) query.set("keyspace", keyspace);
   /** @type {import("../polled.js").Polled<import("../types.d.ts").WhyTable>} */
-  const data = polled(() => `why/table?${new URLSearchParams({ name, ...(keyspace && { keyspace }) })}`, AGAIN_MS);
+  const data = polled(() => `why/table?${query}`, AGAIN_MS);
   const { response } = data;
-  const status = () => ([400, 404].includes(data.error.value?.details?.status) ? empty(data.error.value.message) : pending(data)());
+  effect(() => {
+    if (data.error.value?.details?.status === 404 && parameters.get("else") === "key") location.replace(keyPlace(name));
+  });
+  const status = () => notFound(data.error.value, name, (table) => `#/table/${encodeURIComponent(table)}`) ?? pending(data)();
   const keys = () => `#/keys?${new URLSearchParams({ table: response.value?.table.name ?? name })}`;
   const box = panel("Size and load", status, () => overview(response));
   return [withTools(box, h("a", { href: keys }, "Heat map")), parts(response), stores(response), rules(response)];
@@ -47,7 +52,7 @@ function overview({ value: why }) {
       fact("Keys", count(why.table.totals.keys)),
     ),
     h("ul", { class: "plain" }, ...why.lines.map(sentence)),
-    h("div", { class: "next" }, ...why.next.map(command)),
+    h("div", { class: "next" }, ...why.next.map(suggestion)),
   ];
 }
 

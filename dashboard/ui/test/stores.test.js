@@ -3,12 +3,13 @@ import { test } from "node:test";
 import { assess, overloads, selects } from "../store-state.js";
 import { hostOf, troubleFirst, zoneLabel, zones } from "../zones.js";
 
-const store = (id, zone, more) => ({ id, labels: { zone, rack: `r${id}` }, liveness: "Connected", node_state: "Serving", ...more });
+const store = (id, zone, more) => ({ id, address: `10.0.0.${id}:20160`, labels: { zone, rack: `r${id}` }, liveness: "Connected", node_state: "Serving", ...more });
 
 test("selectors match as on the server", () => {
   const all = [store(1, "z1"), store(2, "z1"), store(3, "z10"), store(4, "z2")];
   const ids = (selector) => all.filter((it) => selects(selector, it)).map((it) => it.id);
   assert.deepEqual(["Zone = Z1", "4, 1", "zone=z1,zone=z2", "zone=z1,rack=r2,3", "zone="].map(ids), [[1, 2], [1, 4], [1, 2, 4], [2, 3], []]);
+  assert.deepEqual(["10.0.0.2:20160,4", "10.0.0.3", "10.0.0", "10.0.0.1:2016"].map(ids), [[2, 4], [3], [], []]);
 });
 
 const words = (row, status = null) => assess([row], status)[0].conditions.map((it) => `${it.word} ${it.severity}`);

@@ -54,7 +54,7 @@ pub use loss::StoreLoss;
 pub use map::{Heat, HeatLane, KeyMap, Trouble};
 pub use member::{LeaderChange, MemberList, MemberRole, MemberRow, SafePoint, TidbServer, TimestampState};
 pub use mute::{Mute, MuteList, MuteRequest};
-pub use next_step::{next_line, without_purpose};
+pub use next_step::{next_line, step_condition, step_conditions, without_purpose};
 pub use operator::{OperatorGain, OperatorList, OperatorRate, OperatorRow, OperatorState};
 pub use rule::{RuleList, RuleRow};
 pub use shadow::{SHADOW_HEADER, ShadowReport, ShadowState};

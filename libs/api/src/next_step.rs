@@ -86,6 +86,17 @@ pub fn without_purpose(words: &[String]) -> &[String] {
     }
 }
 
+/// The patterns of the commands that are not always right, each with its condition. The web page shows these.
+pub fn step_conditions() -> impl Iterator<Item = (&'static str, &'static str)> {
+    PURPOSES.iter().copied().filter(|(_, purpose)| purpose.starts_with("only if "))
+}
+
+/// When this command is right, unless it always is.
+#[must_use]
+pub fn step_condition(step: &str) -> Option<&'static str> {
+    step_conditions().find(|(pattern, _)| is_match(pattern, step)).map(|(_, condition)| condition)
+}
+
 fn is_match(pattern: &str, step: &str) -> bool {
     let mut words = step.split(' ');
     for wanted in pattern.split(' ') {
@@ -108,6 +119,7 @@ mod tests {
         for (pattern, purpose) in PURPOSES {
             let step = pattern.replace('*', "4").replace("..", "a b");
             assert_eq!(next_line(&step), format!("next: {step}  # {purpose}"));
+            assert_eq!(step_condition(&step), purpose.starts_with("only if ").then_some(*purpose));
             assert!(purpose.chars().all(|c| c.is_ascii_alphanumeric() || " ,:/-".contains(c)), "{purpose}");
         }
         assert_eq!(next_line("pd-ctl store delete 4"), "next: pd-ctl store delete 4");

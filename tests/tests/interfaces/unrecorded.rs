@@ -152,7 +152,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
     http::expect("POST", &format!("{base}/pd/api/v2/affinity-groups"), &group, 200, "").await?;
     let placed = ["affinity", "update", "--table-id=7", "--leader=2", "--voters=1,2,3"];
     let misplaced = ["affinity", "update", "--table-id=7", "--leader=2", "--voters=2,77"];
-    let cases: [(&[&str], i32, &str); 104] = [
+    let cases: [(&[&str], i32, &str); _] = [
         (&["--version"], 0, "Release Version: "),
         (&["ping"], 0, "time: "),
         (&["config", "placement-rules", "load", "--out", &rules], 0, "rules saved to file"),

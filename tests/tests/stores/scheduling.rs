@@ -29,9 +29,8 @@ const LABELS: [&str; 6] = [
     "zone=z3,disk=hdd",
 ];
 
+/// Begins in the section `coprocessor`.
 const STORE_TOML: &str = r#"
-[coprocessor]
-region-split-size = "64KiB"
 enable-region-bucket = true
 region-bucket-size = "1KiB"
 [raftstore]
@@ -59,7 +58,7 @@ struct LoadedCluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_follow_counts_rules_drains_and_merges_under_load() -> Result<()> {
-    let loaded = LoadedCluster::start(&LABELS).await?;
+    let loaded = LoadedCluster::start(&LABELS, "64KiB").await?;
     // The steps count Regions, and the writers may be fast enough for PD to split theirs.
     loaded.ask(Method::POST, "v1/config", json!({"hot-region-schedule-limit": 0})).await?;
     three_to_five_to_three_replicas(&loaded).await.context("3 to 5 to 3 replicas")?;
@@ -72,13 +71,13 @@ async fn replicas_follow_counts_rules_drains_and_merges_under_load() -> Result<(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hot_range_is_split_and_spread() -> Result<()> {
-    let loaded = LoadedCluster::start(&LABELS[..3]).await?;
+    let loaded = LoadedCluster::start(&LABELS[..3], "8MiB").await?;
     // Only the balance of the load may move leaders.
     loaded.ask(Method::DELETE, "v1/schedulers/balance-leader-scheduler", Value::Null).await?;
-    // Writes so little data that the store does not split the Region by size.
-    let keys = loaded.fill(48).await?;
-    // PD leaves nearly idle stores alone, so each request reads about 1.5 MB.
-    let read: Vec<Vec<u8>> = keys.iter().cycle().take(32 * keys.len()).cloned().collect();
+    // PD leaves nearly idle stores alone, so each request reads 1.5 MiB. That is too little data for a split
+    // by size.
+    let keys = loaded.fill(48, 32 << 10).await?;
+    let read = keys.clone();
     let client = stock_raw_client(&loaded.cluster.endpoints()).await?;
     let mut reader = JoinSet::new();
     reader.spawn(async move {
@@ -187,7 +186,7 @@ async fn drain_as_forecast(loaded: &LoadedCluster) -> Result<()> {
 
 async fn merge_an_emptied_range(loaded: &LoadedCluster) -> Result<()> {
     let before = loaded.wait("the Regions", |_| true).await?;
-    let keys = loaded.fill(300).await?;
+    let keys = loaded.fill(300, 1 << 10).await?;
     loaded.wait("the stores split the range", |regions| regions.len() >= before.len() + 3).await?;
     let client = stock_raw_client(&loaded.cluster.endpoints()).await?;
     again(|| client.batch_delete(keys.clone())).await?;
@@ -212,10 +211,11 @@ async fn merge_an_emptied_range(loaded: &LoadedCluster) -> Result<()> {
 
 impl LoadedCluster {
     /// Starts stores with these labels, splits the keys into a few Regions, and starts the writers.
-    async fn start(labels: &[&str]) -> Result<LoadedCluster> {
+    async fn start(labels: &[&str], split_size: &str) -> Result<LoadedCluster> {
         // The stores have raw keys. Otherwise PD requires the encoding of TiDB.
         let pd_toml = "[pd-server]\nkey-type = 'raw'\n".to_owned();
-        let setup = Setup { pd_toml, store_toml: STORE_TOML.to_owned(), ..Setup::of_a_test(1, labels.len()) };
+        let store_toml = format!("[coprocessor]\nregion-split-size = '{split_size}'{STORE_TOML}");
+        let setup = Setup { pd_toml, store_toml, ..Setup::of_a_test(1, labels.len()) };
         let mut cluster = Cluster::prepare(setup)?;
         for (store, labels) in cluster.stores_mut().iter_mut().zip(labels) {
             store.process_mut().start_mut().arguments.extend(["--labels", labels].map(str::to_owned));
@@ -247,11 +247,11 @@ impl LoadedCluster {
         Ok(serde_json::from_str(&text)?)
     }
 
-    /// Writes this many keys with 1 KiB each behind those of the writers, and returns them.
-    async fn fill(&self, count: usize) -> Result<Vec<Vec<u8>>> {
+    /// Writes this many keys behind those of the writers, and returns them.
+    async fn fill(&self, count: usize, value_size: usize) -> Result<Vec<Vec<u8>>> {
         let keys: Vec<Vec<u8>> = (0..count).map(|nth| format!("y{nth:03}").into_bytes()).collect();
         let client = stock_raw_client(&self.cluster.endpoints()).await?;
-        again(|| client.batch_put(keys.iter().map(|key| (key.clone(), vec![0; 1 << 10])))).await?;
+        again(|| client.batch_put(keys.iter().map(|key| (key.clone(), vec![0; value_size])))).await?;
         Ok(keys)
     }
 

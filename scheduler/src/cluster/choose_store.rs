@@ -10,11 +10,7 @@ use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
 use crate::operator::Cause;
 use crate::placement::{self, PeerFit, RegionFit};
 use crate::refusal::{Refusal, RefusalKind};
-use crate::rules::{ResolvedRule, RuleName};
-
-/// How good a store is for a new replica: the crowding of its location, a full disk, a store outside the
-/// affinity group, its load with a hot Region, and its size after the move. The lowest rank is the best.
-type StoreRank = (u64, bool, bool, u64, u64);
+use crate::rules::{ResolvedList, ResolvedRule, RuleName};
 
 /// A store counts as larger by one Region for each replica of the Region's table that it has beyond the mean,
 /// up to this many. So the table decides among stores of about the same size.
@@ -144,13 +140,15 @@ pub(crate) fn choose_store(
     now: Time,
     refused: &mut Vec<Refusal>,
 ) -> Result<StoreId, Refusal> {
-    let (opening, before) = (opening.into(), refused.len());
+    let opening: Opening = opening.into();
+    let before = refused.len();
     let chosen = choose_as(LastResort::No, cluster, region, opening, weight_kib, now, refused);
     if !matches!(chosen, Err(Refusal::NoTarget { .. }))
         || !refused[before..].iter().any(LastResort::may_overrule)
     {
         return chosen;
     }
+
     match LastResort::after(&refused[before..], cluster, region, opening, now) {
         LastResort::No => chosen,
         resort @ (LastResort::Slow | LastResort::Rescue) => {
@@ -175,6 +173,80 @@ pub(crate) fn last_resort(
     }
 }
 
+/// How good a store is for a new replica. The fields are compared in this order, and the lowest rank is the
+/// best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct StoreRank {
+    /// How crowded the store's location is.
+    crowding: u64,
+    /// The disk has no room for the replica.
+    is_full: bool,
+    /// The store is outside the Region's affinity group, so the replica would move again later.
+    is_outside_group: bool,
+    /// The store's load with the replica.
+    load: u64,
+    /// The store's size with the replica, scaled by its weight.
+    size: u64,
+}
+
+/// The part of a [`StoreRank`] for which a new replica waits instead of going to a worse store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct WaitRank {
+    crowding: u64,
+    load: u64,
+}
+
+impl StoreRank {
+    fn for_waiting(self, vacancy: Vacancy) -> WaitRank {
+        // A drain can wait for an idler store, which saves moving a hot replica twice.
+        let load = if matches!(vacancy, Vacancy::Leaving(_)) { self.load } else { 0 };
+        WaitRank { crowding: self.crowding, load }
+    }
+}
+
+/// A store that may take the replica now. The lowest candidate is chosen, so the last two fields break ties.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    rank: StoreRank,
+    replicas: u64,
+    store: StoreId,
+}
+
+/// The refusals of stores that may take the replica later.
+#[derive(Default)]
+struct TemporaryRefusals {
+    /// Among the stores that only a limit holds back, the refusal of the one that is ready first.
+    first_ready: Option<Refusal>,
+    /// The refusal of the store that is most worth waiting for.
+    best_ranked: Option<RankedRefusal>,
+}
+
+struct RankedRefusal {
+    rank: WaitRank,
+    refusal: Refusal,
+}
+
+impl TemporaryRefusals {
+    fn note(&mut self, refusal: &Refusal, rank: StoreRank, vacancy: Vacancy) {
+        let is_limit = matches!(refusal, Refusal::MovesInFlight { .. } | Refusal::StoreLimit { .. });
+        if is_limit && self.first_ready.as_ref().is_none_or(|known| refusal.refill_ms() <= known.refill_ms())
+        {
+            self.first_ready = Some(refusal.clone());
+        }
+
+        let rank = if refusal.is_worth_waiting() && !rank.is_full {
+            rank.for_waiting(vacancy)
+        } else {
+            // Only a better location justifies the wait for such a store.
+            WaitRank { crowding: rank.crowding, load: u64::MAX }
+        };
+        if refusal.may_pass() && self.best_ranked.as_ref().is_none_or(|known| rank < known.rank) {
+            self.best_ranked = Some(RankedRefusal { rank, refusal: refusal.clone() });
+        }
+    }
+}
+
+/// One attempt of [`choose_store`], which accepts the stores that `resort` allows.
 fn choose_as(
     resort: LastResort,
     cluster: &Cluster,
@@ -187,93 +259,114 @@ fn choose_as(
     let list = cluster.rules_of(region);
     let rule = list.rules.get(nth).unwrap_or(&list.rules[0]);
     let weight_kib = if rule.is_witness { ListRole::Witness.weight_kib(weight_kib) } else { weight_kib };
-    let mut best: Option<(StoreRank, u64, StoreId)> = None;
-    let mut later: Option<Refusal> = None;
-    let mut better: Option<((u64, u64), Refusal)> = None;
     let refused_before = refused.len();
+
     let fit = cluster.fit(region, &[], now);
     let others = others(cluster, &fit, vacancy);
     let compared: Vec<StoreSlot> = cluster.neighbours(&fit, list, rule).collect();
     let place = VacantPlace { rule, vacancy, others: &others, compared: &compared };
+
     let range = KeyRange { start_key: region.meta.start_key.clone(), end_key: region.meta.end_key.clone() };
     let group = cluster.affinity_group(&range);
     let must_lead = must_lead(cluster, region, vacancy, now);
     let new_load = cluster.new_replica_load(region.meta.id, vacancy.store());
     let table_excess = table_excess(cluster, region, rule, vacancy);
-    // A drain can wait for an idler store, which saves moving a hot replica twice.
-    let wait_rank = |(crowding, _, _, busy, _): StoreRank| {
-        (crowding, if matches!(vacancy, Vacancy::Leaving(_)) { busy } else { 0 })
+
+    let rank_of = |slot: StoreSlot, id: StoreId, store: &Store| {
+        let crowding = place.crowding(slot);
+        let kib_after = cluster.virtual_weight_kib(id).saturating_add(weight_kib);
+        let is_full = !cluster.has_room(store, weight_kib);
+        let is_outside_group = group.is_some_and(|group| !group.stores.contains(&id));
+        // Witnesses hardly change the size of a store, so the smallest store would get them all.
+        let size = if rule.is_witness { cluster.virtual_count(id) } else { kib_after };
+        let size =
+            store.weights.region.scale(size).saturating_add((table_excess(id) * weight_kib as f64) as u64);
+        StoreRank { crowding, is_full, is_outside_group, load: cluster.load_rank(id, new_load), size }
     };
+    let check = |slot: StoreSlot, id: StoreId, store: &Store| -> Result<(), Refusal> {
+        if region.meta.peer_on(id).is_some() {
+            return Err(Refusal::HoldsReplica(id));
+        }
+        place.check_location(cluster, slot)?;
+        if must_lead {
+            may_lead(cluster, store, now)?;
+        }
+        may_take_as(resort, cluster, store, weight_kib, now)
+    };
+
+    let mut best: Option<Candidate> = None;
+    let mut temporary = TemporaryRefusals::default();
     for slot in rule.stores() {
         let id = cluster.index.store_id(slot);
         let Some(store) = cluster.stores.get(id).filter(|s| s.meta.node_state != NodeState::Removed) else {
             continue;
         };
-        let crowding = place.crowding(slot);
-        let after = cluster.virtual_weight_kib(id).saturating_add(weight_kib);
-        let is_full = !cluster.has_room(store, weight_kib);
-        // Otherwise, the replica would move there later.
-        let is_apart = group.is_some_and(|group| !group.stores.contains(&id));
-        // Witnesses hardly change the size of a store, so the smallest store would get them all.
-        let size = if rule.is_witness { cluster.virtual_count(id) } else { after };
-        let size =
-            store.weights.region.scale(size).saturating_add((table_excess(id) * weight_kib as f64) as u64);
-        let rank = (crowding, is_full, is_apart, cluster.load_rank(id, new_load), size);
+
         // The checks cost more than the rank, and most stores rank behind an earlier one.
-        if best.is_some_and(|(best, ..)| best < rank) {
+        let rank = rank_of(slot, id, store);
+        if best.is_some_and(|best| best.rank < rank) {
             continue;
         }
-        let checked = match region.meta.peer_on(id) {
-            Some(_) => Err(Refusal::HoldsReplica(id)),
-            None => place
-                .check_location(cluster, slot)
-                .and_then(|()| if must_lead { may_lead(cluster, store, now) } else { Ok(()) })
-                .and_then(|()| may_take_as(resort, cluster, store, weight_kib, now)),
-        };
-        match checked {
+
+        match check(slot, id, store) {
             Ok(()) => {
-                let score = (rank, cluster.virtual_count(id), id);
-                best = Some(best.map_or(score, |b| b.min(score)));
+                let candidate = Candidate { rank, replicas: cluster.virtual_count(id), store: id };
+                best = Some(best.map_or(candidate, |best| best.min(candidate)));
             }
             Err(refusal) => {
-                let waits = matches!(refusal, Refusal::MovesInFlight { .. } | Refusal::StoreLimit { .. });
-                if waits && later.as_ref().is_none_or(|l| refusal.refill_ms() <= l.refill_ms()) {
-                    later = Some(refusal.clone());
-                }
-                let rank = if refusal.is_worth_waiting() && !is_full {
-                    wait_rank(rank)
-                } else {
-                    (crowding, u64::MAX)
-                };
-                if refusal.may_pass() && better.as_ref().is_none_or(|(known, _)| rank < *known) {
-                    better = Some((rank, refusal.clone()));
-                }
+                temporary.note(&refusal, rank, vacancy);
                 refused.push(refusal);
             }
         }
     }
-    match (best, later) {
-        (Some((rank, _, id)), _) => match better {
+
+    if let Some(best) = best {
+        return match temporary.best_ranked {
             // Wait for the better location: a replica that is placed next to another one would stay there.
-            Some((less, refusal)) if less < wait_rank(rank) => Err(refusal),
-            Some(_) | None => Ok(id),
-        },
-        (None, Some(later)) => Err(later),
-        (None, None) => {
-            let stores = || cluster.stores.iter().filter(|s| s.meta.node_state != NodeState::Removed);
-            let name = rule_name(cluster, region, nth);
-            refused.extend(stores().filter_map(|store| forbidden(cluster, region, (rule, &name), store)));
-            let because = most_frequent(&refused[refused_before..]);
-            let is_up = |store: &&Store| {
-                store.state() == StoreState::Up && store.health(now, &cluster.config).problem().is_none()
-            };
-            let (stores, up) = (stores().count(), stores().filter(is_up).count());
-            let location = place.needed_location(cluster);
-            let is_any_store = list.is_configured && location.is_none();
-            let needs = (!is_any_store).then(|| needed_store(rule, &name, location));
-            Err(Refusal::NoTarget { region: region.meta.id, stores, up, because, needs })
-        }
+            Some(better) if better.rank < best.rank.for_waiting(vacancy) => Err(better.refusal),
+            Some(_) | None => Ok(best.store),
+        };
     }
+    if let Some(refusal) = temporary.first_ready {
+        return Err(refusal);
+    }
+
+    // The loop has seen only the stores that the rule allows.
+    let name = rule_name(cluster, region, nth);
+    refused.extend(
+        existing_stores(cluster).filter_map(|store| forbidden(cluster, region, (rule, &name), store)),
+    );
+    Err(no_target(cluster, region, list, &place, &name, &refused[refused_before..], now))
+}
+
+/// The stores that are not tombstones.
+fn existing_stores(cluster: &Cluster) -> impl Iterator<Item = &Store> {
+    cluster.stores.iter().filter(|store| store.meta.node_state != NodeState::Removed)
+}
+
+/// Sums up why all stores have refused the replica, and says which store it needs.
+fn no_target(
+    cluster: &Cluster,
+    region: &RegionView,
+    list: &ResolvedList,
+    place: &VacantPlace<'_>,
+    rule_name: &RuleName,
+    refused: &[Refusal],
+    now: Time,
+) -> Refusal {
+    let because = most_frequent(refused);
+
+    let is_up = |store: &&Store| {
+        store.state() == StoreState::Up && store.health(now, &cluster.config).problem().is_none()
+    };
+    let stores = existing_stores(cluster).count();
+    let up = existing_stores(cluster).filter(is_up).count();
+
+    let location = place.needed_location(cluster);
+    let is_any_store = list.is_configured && location.is_none();
+    let needs = (!is_any_store).then(|| needed_store(place.rule, rule_name, location));
+
+    Refusal::NoTarget { region: region.meta.id, stores, up, because, needs }
 }
 
 /// By how many Regions each store counts as larger for the replicas that it has of the Region's table. Only

@@ -11,7 +11,7 @@ use super::classify::RegionProblem;
 use super::finding::{ClusterHealth, Finding, FindingSubject, RegionCause, SUBJECTS_MAX};
 use super::progress::heard;
 use super::survey_input::{SurveyInput, SurveyStore};
-use super::unhealthy_regions::ProblemDetails;
+use super::unhealthy_regions::{ProblemDetails, SameProblem};
 use super::{Outage, RepairStop, Survey, outages};
 use crate::model::{RegionId, StoreId, StoreProblem, Time};
 use crate::refusal::{Refusal, RefusalKind};
@@ -80,82 +80,42 @@ pub enum FindingKind {
 }
 
 /// All problems, the worst first.
+///
+/// The order of the checks matters, because a check stays silent if an earlier finding already explains its
+/// problem.
 pub(super) fn health(survey: &Survey) -> ClusterHealth {
     let input = &survey.input;
     let learning = survey.is_learning();
+
+    // Regions and key ranges.
     let findings = regions(survey);
     let outages = outages::find(input, &findings);
     let mut findings = outages::join(findings, &outages);
-    let oldest_hole = survey.first_seen.holes.values().min().copied();
-    if oldest_hole.is_some_and(|since| input.at.ms_since(since) >= HOLE_STAYS_MS) && !learning {
-        let range = |(start, end): &(Bytes, Bytes)| FindingSubject::Range(start.clone(), end.clone());
-        findings.push(Finding {
-            count: survey.hole_count,
-            since: oldest_hole,
-            subjects: survey.holes.iter().map(range).collect(),
-            ..Finding::of(FindingKind::Holes)
-        });
-    }
+    findings.extend(holes(survey, learning));
     findings.extend(silent_regions(survey));
-    let causes = |f: &Finding| f.cause.and_then(RegionCause::store).into_iter().chain(f.also.clone());
-    let blamed: Vec<StoreId> = findings.iter().flat_map(causes).collect();
+
+    // Silent stores that those findings do not name.
+    let blamed = blamed_stores(&findings);
     let all_are_silent = findings.iter().any(|f| matches!(f.cause, Some(RegionCause::AllStores(_))));
     if !all_are_silent {
-        let is_unnamed = |outage: &&Outage| !outage.stores.iter().any(|store| blamed.contains(store));
-        findings.extend(outages.iter().filter(is_unnamed).map(|outage| outages::of_stores(input, outage)));
-        let named = outages.iter().flat_map(|outage| &outage.stores).chain(&blamed);
-        findings.extend(silent_stores(input, &named.copied().collect::<Vec<_>>()));
+        findings.extend(unblamed_outages(input, &outages, &blamed));
+        findings.extend(silent_stores(input, &outages, &blamed));
     }
+
+    // Drains and repairs that cannot continue. Missing stores are not reported twice.
     findings.extend(blocked_drains(survey));
-    let is_reported = |findings: &[Finding], cause| findings.iter().any(|f| f.cause == Some(cause));
-    let few_reported = is_reported(&findings, RegionCause::TooFewStores);
-    // While Regions suffer from a silent store, a refused repair is reported only if its reason lasts.
-    // Missing stores are not reported twice.
-    let repairs =
-        input.repairs.iter().filter(|stop| !few_reported || stop.refusal.kind() != RefusalKind::NoTarget);
-    findings.extend(repairs.map(|stop| blocked_repair(stop, survey)));
-    let short_rule = input.placement.short_rules().into_iter().next();
-    if let Some(Refusal::TooFewStores(shortage)) = &short_rule
-        && !few_reported
-        && !learning
-        && blamed.is_empty()
-        && !all_are_silent
-        // A store with only learners is not blamed yet, and may be restarting or on hold.
-        && !input.expected().any(|store| store.status.health.problem() == Some(StoreProblem::Disconnected))
-    {
-        let (in_service, needed) = (shortage.stores as u64, shortage.needed as u64);
-        findings.push(Finding {
-            count: needed.saturating_sub(in_service),
-            since: survey.first_seen.of(What::TooFewStores),
-            reason: short_rule,
-            ..Finding::of(FindingKind::TooFewStores { in_service, needed })
-        });
-    }
-    if input.halted && !is_reported(&findings, RegionCause::Halted) {
-        findings.push(Finding {
-            count: 1,
-            since: survey.first_seen.of(What::Halted),
-            ..Finding::of(FindingKind::Halted)
-        });
-    }
-    if let Some(pause) = input.repairs_paused.filter(|_| !input.halted) {
-        findings.push(Finding {
-            count: 1,
-            since: Some(pause.since),
-            ..Finding::of(FindingKind::RepairsPaused { left_ms: pause.until.ms_since(input.at) })
-        });
-    }
-    // A drain or repair that this stops has already been reported with the same reason.
-    let is_known = findings.iter().any(|f| f.reason.is_some() && f.reason == input.repairs_off);
-    if input.repairs_off.is_some() && !input.halted && !is_known {
-        findings.push(Finding {
-            count: 1,
-            since: survey.first_seen.of(What::RepairsOff),
-            reason: input.repairs_off.clone(),
-            ..Finding::of(FindingKind::RepairsOff)
-        });
-    }
+    let shortage_is_reported = has_cause(&findings, RegionCause::TooFewStores);
+    findings.extend(blocked_repairs(survey, shortage_is_reported));
+    let shortage_is_explained = shortage_is_reported || learning || !blamed.is_empty() || all_are_silent;
+    findings.extend(too_few_stores(survey, shortage_is_explained));
+
+    // Scheduling that a user has stopped.
+    findings.extend(halted(survey, &findings));
+    findings.extend(paused_repairs(input));
+    findings.extend(disabled_repairs(survey, &findings));
     findings.extend(evicted_leaders(survey).or_else(|| long_evicted(survey)));
+
+    // The remaining checks do not depend on other findings.
     findings.extend(full_stores(survey));
     findings.extend(low_space_stores(survey));
     findings.extend(flapping_stores(survey));
@@ -164,24 +124,36 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     findings.extend(saturated_stores(survey));
     findings.extend(crowded_regions(survey));
     findings.extend(ignored_zones(survey));
+
     findings.sort_by_key(|f| f.kind);
     let survives =
         input.domains.survives(survey.pages.iter().map(|page| page.survives).max().unwrap_or(usize::MAX));
     ClusterHealth { at: input.at, learning, began: input.began, heard: heard(survey), findings, survives }
 }
 
+/// The stores that the findings name as a cause, or as contributing to one.
+fn blamed_stores(findings: &[Finding]) -> Vec<StoreId> {
+    let stores = |f: &Finding| f.cause.and_then(RegionCause::store).into_iter().chain(f.also.clone());
+    findings.iter().flat_map(stores).collect()
+}
+
+fn has_cause(findings: &[Finding], cause: RegionCause) -> bool {
+    findings.iter().any(|finding| finding.cause == Some(cause))
+}
+
 /// For findings without a start time: when the survey first saw them.
 #[derive(Debug, Default)]
 pub(super) struct FirstSeen {
-    by_what: BTreeMap<What, Time>,
+    conditions: BTreeMap<Condition, Time>,
     /// By the first key of each listed hole.
     holes: BTreeMap<Bytes, Time>,
 }
 
+/// A problem for which the planner's state has no start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum What {
-    Drain(StoreId),
-    Repair(RefusalKind),
+enum Condition {
+    DrainBlocked(StoreId),
+    RepairBlocked(RefusalKind),
     LowSpace(StoreId),
     Full(StoreId),
     Flapping(StoreId),
@@ -199,83 +171,102 @@ enum What {
 impl FirstSeen {
     /// Removes findings that are over, and records the time of new ones.
     pub fn keep(&mut self, input: &SurveyInput, holes: &[(Bytes, Bytes)], has_crowded: bool) {
-        let stopped = input.drains.iter().filter(|d| d.stopped.is_some()).map(|d| What::Drain(d.store));
-        let repairs = input.repairs.iter().map(|r| What::Repair(r.refusal.kind()));
-        let of_stores = input.stores.iter().flat_map(|it| {
-            [
-                (it.low_space.is_some(), What::LowSpace(it.store)),
-                (it.full.is_some(), What::Full(it.store)),
-                (it.flaps.is_some(), What::Flapping(it.store)),
-                (it.damaged > 0, What::Damaged(it.store)),
-                (it.is_evicted, What::Evicted(it.store)),
-                (it.slow.is_some(), What::Slow(it.store)),
-                (it.is_saturated, What::Saturated(it.store)),
-            ]
-        });
-        let rest = [
-            (input.halted, What::Halted),
-            (input.repairs_off.is_some(), What::RepairsOff),
-            (!input.all_evicted.is_empty(), What::LeadersEvicted),
-            (!input.placement.short_rules().is_empty(), What::TooFewStores),
-            (has_crowded, What::Crowded),
-        ];
-        let rest = of_stores.chain(rest).filter(|(is, _)| *is).map(|(_, what)| what);
-        let known = std::mem::take(&mut self.by_what);
         let now = input.at;
-        let all = stopped.chain(repairs).chain(rest);
-        self.by_what = all.map(|what| (what, known.get(&what).copied().unwrap_or(now))).collect();
+
+        let known = std::mem::take(&mut self.conditions);
+        let with_start = |condition: Condition| (condition, known.get(&condition).copied().unwrap_or(now));
+        self.conditions = present_conditions(input, has_crowded).map(with_start).collect();
+
         let since = |start: &Bytes| self.holes.get(start).copied().unwrap_or(now);
         self.holes = holes.iter().map(|(start, _)| (start.clone(), since(start))).collect();
     }
 
-    fn of(&self, what: What) -> Option<Time> {
-        self.by_what.get(&what).copied()
+    fn of(&self, condition: Condition) -> Option<Time> {
+        self.conditions.get(&condition).copied()
     }
+}
+
+fn present_conditions(input: &SurveyInput, has_crowded: bool) -> impl Iterator<Item = Condition> {
+    let drains = input.drains.iter().filter(|drain| drain.stopped.is_some());
+    let drains = drains.map(|drain| Condition::DrainBlocked(drain.store));
+    let repairs = input.repairs.iter().map(|stop| Condition::RepairBlocked(stop.refusal.kind()));
+
+    let of_stores = input.stores.iter().flat_map(|it| {
+        [
+            it.low_space.is_some().then_some(Condition::LowSpace(it.store)),
+            it.full.is_some().then_some(Condition::Full(it.store)),
+            it.flaps.is_some().then_some(Condition::Flapping(it.store)),
+            (it.damaged > 0).then_some(Condition::Damaged(it.store)),
+            it.is_evicted.then_some(Condition::Evicted(it.store)),
+            it.slow.is_some().then_some(Condition::Slow(it.store)),
+            it.is_saturated.then_some(Condition::Saturated(it.store)),
+        ]
+    });
+    let of_cluster = [
+        input.halted.then_some(Condition::Halted),
+        input.repairs_off.is_some().then_some(Condition::RepairsOff),
+        (!input.all_evicted.is_empty()).then_some(Condition::LeadersEvicted),
+        (!input.placement.short_rules().is_empty()).then_some(Condition::TooFewStores),
+        has_crowded.then_some(Condition::Crowded),
+    ];
+
+    drains.chain(repairs).chain(of_stores.chain(of_cluster).flatten())
 }
 
 /// Regions with problems, one finding per cause. Problems that every move has for a while are reported only
 /// if they stay.
 fn regions(survey: &Survey) -> Vec<Finding> {
-    let (now, all_stores) = (survey.input.at, all_silent(&survey.input));
-    let finding_key = |problem: &ProblemDetails| finding_key(problem, now, all_stores);
-    let mut groups: BTreeMap<FindingKey, Finding> = BTreeMap::new();
+    let now = survey.input.at;
+    let all_stores = all_silent(&survey.input);
+    let key_of = |problem: &ProblemDetails| finding_key(problem, now, all_stores);
+
+    let mut by_key: BTreeMap<FindingKey, Finding> = BTreeMap::new();
     for problems in survey.pages.iter().map(|page| &page.problems) {
-        let mut names_wanted = false;
-        for alike in problems.alike() {
-            let Some(finding_key) = finding_key(&alike.problem) else { continue };
-            let finding = groups.entry(finding_key).or_insert_with(|| Finding {
-                cause: finding_key.1,
+        let mut needs_subjects = false;
+        for group in problems.groups() {
+            let Some(key) = key_of(&group.problem) else { continue };
+            let finding = by_key.entry(key).or_insert_with(|| Finding {
+                cause: key.cause,
                 bytes: Some(0),
-                ..Finding::of(FindingKind::Region(finding_key.0))
+                ..Finding::of(FindingKind::Region(key.problem))
             });
-            let since = alike.problem.since;
-            finding.count += alike.count;
-            finding.bytes = finding.bytes.map(|bytes| bytes + (alike.kib << 10));
-            finding.since = Some(finding.since.map_or(since, |known| known.min(since)));
-            names_wanted |= finding.subjects.len() < SUBJECTS_MAX;
-            if let Some(also) =
-                alike.problem.also.filter(|_| finding_key.1.and_then(RegionCause::store).is_some())
-                && finding.also.len() < SUBJECTS_MAX
-                && !finding.also.contains(&also)
-            {
-                finding.also.push(also);
-            }
+            count_regions(finding, group);
+            needs_subjects |= finding.subjects.len() < SUBJECTS_MAX;
         }
-        if !names_wanted {
+
+        // Single Regions are read only while a finding has room to name them.
+        if !needs_subjects {
             continue;
         }
         for (region, problem) in problems.regions() {
-            let finding = finding_key(problem).and_then(|finding_key| groups.get_mut(&finding_key));
+            let finding = key_of(problem).and_then(|key| by_key.get_mut(&key));
             if let Some(finding) = finding.filter(|finding| finding.subjects.len() < SUBJECTS_MAX) {
                 finding.subjects.push(FindingSubject::Region(region.region));
             }
         }
     }
-    let mut findings: Vec<Finding> = groups.into_values().collect();
+
+    let mut findings: Vec<Finding> = by_key.into_values().collect();
     for finding in findings.iter_mut().filter(|f| f.cause == Some(RegionCause::TooFewStores)) {
         finding.reason = short_rule(survey, &finding.subjects);
     }
     findings
+}
+
+/// Adds a group of Regions to a finding that counts Regions.
+fn count_regions(finding: &mut Finding, group: &SameProblem) {
+    let since = group.problem.since;
+    finding.count += group.count;
+    finding.bytes = finding.bytes.map(|bytes| bytes + (group.kib << 10));
+    finding.since = Some(finding.since.map_or(since, |known| known.min(since)));
+
+    if let Some(contributor) = group.problem.also
+        && finding.cause.and_then(RegionCause::store).is_some()
+        && finding.also.len() < SUBJECTS_MAX
+        && !finding.also.contains(&contributor)
+    {
+        finding.also.push(contributor);
+    }
 }
 
 /// The rule that too few stores match, of the first of these Regions.
@@ -291,7 +282,11 @@ fn short_rule(survey: &Survey, regions: &[FindingSubject]) -> Option<Refusal> {
 }
 
 /// The problem and its cause, as they are reported.
-type FindingKey = (RegionProblem, Option<RegionCause>);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct FindingKey {
+    problem: RegionProblem,
+    cause: Option<RegionCause>,
+}
 
 fn finding_key(problem: &ProblemDetails, now: Time, all_stores: Option<RegionCause>) -> Option<FindingKey> {
     let stays = now.ms_since(problem.since) >= STAYS_MS;
@@ -304,9 +299,10 @@ fn finding_key(problem: &ProblemDetails, now: Time, all_stores: Option<RegionCau
         RegionProblem::NoQuorum | RegionProblem::LastReplica | RegionProblem::Short => true,
         RegionProblem::Pending | RegionProblem::Leftover => stays,
     };
+
     // If all stores are silent, no single store is the cause.
     let cause = all_stores.filter(|_| worst == RegionProblem::NoQuorum).or(problem.cause);
-    is_reported.then_some((worst, cause))
+    is_reported.then_some(FindingKey { problem: worst, cause })
 }
 
 /// The common cause when all expected stores are silent. With only one store, it is clearer to name that
@@ -315,6 +311,18 @@ fn all_silent(input: &SurveyInput) -> Option<RegionCause> {
     let stores = input.expected().count() as u64;
     let is_silent = |s: &SurveyStore| s.status.health.problem().is_some();
     (stores > 1 && input.expected().all(is_silent)).then_some(RegionCause::AllStores(stores))
+}
+
+fn holes(survey: &Survey, learning: bool) -> Option<Finding> {
+    let since = survey.first_seen.holes.values().min().copied()?;
+    let stays = survey.input.at.ms_since(since) >= HOLE_STAYS_MS;
+    let range = |(start, end): &(Bytes, Bytes)| FindingSubject::Range(start.clone(), end.clone());
+    (stays && !learning).then(|| Finding {
+        count: survey.hole_count,
+        since: Some(since),
+        subjects: survey.holes.iter().map(range).collect(),
+        ..Finding::of(FindingKind::Holes)
+    })
 }
 
 fn silent_regions(survey: &Survey) -> Option<Finding> {
@@ -345,10 +353,27 @@ fn count_store(finding: &mut Finding, store: StoreId, since: Option<Time>) {
     finding.subjects.push(FindingSubject::Store(store));
 }
 
-/// Stores without heartbeats, unless a finding about Regions already names them.
-fn silent_stores(input: &SurveyInput, blamed: &[StoreId]) -> impl Iterator<Item = Finding> + use<> {
+/// Stores that have failed together, unless a finding about Regions already names one of them.
+fn unblamed_outages(
+    input: &SurveyInput,
+    outages: &[Outage],
+    blamed: &[StoreId],
+) -> impl Iterator<Item = Finding> {
+    let is_unblamed = move |outage: &&Outage| !outage.stores.iter().any(|store| blamed.contains(store));
+    outages.iter().filter(is_unblamed).map(move |outage| outages::of_stores(input, outage))
+}
+
+/// Stores without heartbeats, unless an outage or a finding about Regions already names them.
+fn silent_stores(
+    input: &SurveyInput,
+    outages: &[Outage],
+    blamed: &[StoreId],
+) -> impl Iterator<Item = Finding> + use<> {
+    let named: Vec<StoreId> =
+        outages.iter().flat_map(|outage| &outage.stores).chain(blamed).copied().collect();
+
     let mut kinds: BTreeMap<StoreProblem, Finding> = BTreeMap::new();
-    for store in input.expected().filter(|s| !blamed.contains(&s.store)) {
+    for store in input.expected().filter(|s| !named.contains(&s.store)) {
         let Some(problem) = store.status.health.problem() else { continue };
         let finding = kinds.entry(problem).or_insert_with(|| Finding::of(FindingKind::StoreSilent(problem)));
         count_store(finding, store.store, Some(store.status.silent_since));
@@ -356,12 +381,65 @@ fn silent_stores(input: &SurveyInput, blamed: &[StoreId]) -> impl Iterator<Item 
     kinds.into_values()
 }
 
+/// A rule that too few stores match. `is_explained` is true if other findings cover the shortage, or if the
+/// planner may not have heard from the stores yet.
+fn too_few_stores(survey: &Survey, is_explained: bool) -> Option<Finding> {
+    let input = &survey.input;
+    let reason = input.placement.short_rules().into_iter().next();
+    let Some(Refusal::TooFewStores(shortage)) = &reason else { return None };
+
+    // A store with only learners is not blamed yet, and may be restarting or on hold.
+    let is_disconnected =
+        |store: &SurveyStore| store.status.health.problem() == Some(StoreProblem::Disconnected);
+    if is_explained || input.expected().any(is_disconnected) {
+        return None;
+    }
+
+    let in_service = shortage.stores as u64;
+    let needed = shortage.needed as u64;
+    Some(Finding {
+        count: needed.saturating_sub(in_service),
+        since: survey.first_seen.of(Condition::TooFewStores),
+        reason,
+        ..Finding::of(FindingKind::TooFewStores { in_service, needed })
+    })
+}
+
+fn halted(survey: &Survey, reported: &[Finding]) -> Option<Finding> {
+    (survey.input.halted && !has_cause(reported, RegionCause::Halted)).then(|| Finding {
+        count: 1,
+        since: survey.first_seen.of(Condition::Halted),
+        ..Finding::of(FindingKind::Halted)
+    })
+}
+
+fn paused_repairs(input: &SurveyInput) -> Option<Finding> {
+    let pause = input.repairs_paused.filter(|_| !input.halted)?;
+    Some(Finding {
+        count: 1,
+        since: Some(pause.since),
+        ..Finding::of(FindingKind::RepairsPaused { left_ms: pause.until.ms_since(input.at) })
+    })
+}
+
+fn disabled_repairs(survey: &Survey, reported: &[Finding]) -> Option<Finding> {
+    let input = &survey.input;
+    // A drain or repair that this stops has already been reported with the same reason.
+    let is_known = reported.iter().any(|f| f.reason.is_some() && f.reason == input.repairs_off);
+    (input.repairs_off.is_some() && !input.halted && !is_known).then(|| Finding {
+        count: 1,
+        since: survey.first_seen.of(Condition::RepairsOff),
+        reason: input.repairs_off.clone(),
+        ..Finding::of(FindingKind::RepairsOff)
+    })
+}
+
 fn evicted_leaders(survey: &Survey) -> Option<Finding> {
     let stores = &survey.input.all_evicted;
     let first = stores.first()?;
     Some(Finding {
         count: stores.len() as u64,
-        since: survey.first_seen.of(What::LeadersEvicted),
+        since: survey.first_seen.of(Condition::LeadersEvicted),
         reason: Some(Refusal::LeadersEvicted(*first)),
         subjects: stores.iter().copied().map(FindingSubject::Store).collect(),
         ..Finding::of(FindingKind::LeadersEvicted)
@@ -371,7 +449,7 @@ fn evicted_leaders(survey: &Survey) -> Option<Finding> {
 fn long_evicted(survey: &Survey) -> Option<Finding> {
     let mut finding = Finding::of(FindingKind::LongEvicted);
     for store in survey.input.stores.iter().map(|it| it.store) {
-        let since = survey.first_seen.of(What::Evicted(store));
+        let since = survey.first_seen.of(Condition::Evicted(store));
         if since.is_some_and(|since| survey.input.at.ms_since(since) >= EVICTED_STAYS_MS) {
             finding.reason.get_or_insert(Refusal::LeadersEvicted(store));
             count_store(&mut finding, store, since);
@@ -385,18 +463,23 @@ fn of_stores(
     survey: &Survey,
     kind: FindingKind,
     has_it: fn(&SurveyStore) -> bool,
-    what: fn(StoreId) -> What,
+    condition: fn(StoreId) -> Condition,
 ) -> Finding {
     let mut finding = Finding::of(kind);
     for store in survey.input.stores.iter().filter(|store| has_it(store)) {
-        count_store(&mut finding, store.store, survey.first_seen.of(what(store.store)));
+        count_store(&mut finding, store.store, survey.first_seen.of(condition(store.store)));
     }
     finding
 }
 
 fn full_stores(survey: &Survey) -> Option<Finding> {
     let used_per_mille = survey.input.stores.iter().filter_map(|store| store.full).max()?;
-    Some(of_stores(survey, FindingKind::Full { used_per_mille }, |store| store.full.is_some(), What::Full))
+    Some(of_stores(
+        survey,
+        FindingKind::Full { used_per_mille },
+        |store| store.full.is_some(),
+        Condition::Full,
+    ))
 }
 
 fn low_space_stores(survey: &Survey) -> Option<Finding> {
@@ -404,33 +487,41 @@ fn low_space_stores(survey: &Survey) -> Option<Finding> {
     let low = survey.input.stores.iter().filter(|store| is_low(store));
     let (used_per_mille, limit_per_mille) = low.filter_map(|store| store.low_space).max()?;
     let kind = FindingKind::LowSpace { used_per_mille, limit_per_mille };
-    Some(of_stores(survey, kind, is_low, What::LowSpace))
+    Some(of_stores(survey, kind, is_low, Condition::LowSpace))
 }
 
 fn flapping_stores(survey: &Survey) -> Option<Finding> {
     let failures = survey.input.stores.iter().filter_map(|store| store.flaps).max()?;
-    Some(of_stores(survey, FindingKind::Flapping { failures }, |store| store.flaps.is_some(), What::Flapping))
+    Some(of_stores(
+        survey,
+        FindingKind::Flapping { failures },
+        |store| store.flaps.is_some(),
+        Condition::Flapping,
+    ))
 }
 
 fn damaged_stores(survey: &Survey) -> Option<Finding> {
     let replicas = survey.input.stores.iter().map(|store| store.damaged).sum();
     let kind = FindingKind::Damaged { replicas };
-    (replicas > 0).then(|| of_stores(survey, kind, |store| store.damaged > 0, What::Damaged))
+    (replicas > 0).then(|| of_stores(survey, kind, |store| store.damaged > 0, Condition::Damaged))
 }
 
 fn slow_stores(survey: &Survey) -> Option<Finding> {
     let reason = Some(survey.input.stores.iter().find_map(|store| store.slow.clone())?);
-    Some(Finding { reason, ..of_stores(survey, FindingKind::Slow, |store| store.slow.is_some(), What::Slow) })
+    Some(Finding {
+        reason,
+        ..of_stores(survey, FindingKind::Slow, |store| store.slow.is_some(), Condition::Slow)
+    })
 }
 
 fn saturated_stores(survey: &Survey) -> Option<Finding> {
     let is_saturated = |store: &SurveyStore| store.is_saturated;
     let has_any = survey.input.stores.iter().any(is_saturated);
-    has_any.then(|| of_stores(survey, FindingKind::Saturated, is_saturated, What::Saturated))
+    has_any.then(|| of_stores(survey, FindingKind::Saturated, is_saturated, Condition::Saturated))
 }
 
 fn crowded_regions(survey: &Survey) -> Option<Finding> {
-    let since = survey.first_seen.of(What::Crowded)?;
+    let since = survey.first_seen.of(Condition::Crowded)?;
     let stays = survey.input.at.ms_since(since) >= STAYS_MS;
     let is_off = !survey.input.spreads_replicas;
     stays.then(|| Finding {
@@ -449,32 +540,48 @@ fn ignored_zones(survey: &Survey) -> Option<Finding> {
     (count > 0 && ignores_zones()).then(|| Finding { count, ..Finding::of(FindingKind::ZonesIgnored) })
 }
 
+/// The drains that one kind of refusal blocks.
+struct BlockedDrains {
+    finding: Finding,
+    /// The refused Regions, which become subjects after all stores.
+    regions: Vec<RegionId>,
+}
+
 /// Drains that cannot continue, one finding per reason. It lists the stores first, then Regions on them.
 fn blocked_drains(survey: &Survey) -> impl Iterator<Item = Finding> + use<> {
-    let mut kinds: BTreeMap<RefusalKind, (Finding, Vec<RegionId>)> = BTreeMap::new();
+    let mut kinds: BTreeMap<RefusalKind, BlockedDrains> = BTreeMap::new();
     for drain in &survey.input.drains {
         let Some(stop) = &drain.stopped else { continue };
         let kind = stop.refusal.kind();
-        let (finding, regions) = kinds.entry(kind).or_insert_with(|| {
-            let found = Finding {
+        let BlockedDrains { finding, regions } = kinds.entry(kind).or_insert_with(|| {
+            let finding = Finding {
                 bytes: Some(0),
                 cause: (kind == RefusalKind::Halted).then_some(RegionCause::Halted),
                 reason: Some(stop.refusal.clone()),
                 ..Finding::of(FindingKind::DrainBlocked)
             };
-            (found, Vec::new())
+            BlockedDrains { finding, regions: Vec::new() }
         });
-        count_store(finding, drain.store, survey.first_seen.of(What::Drain(drain.store)));
+
+        count_store(finding, drain.store, survey.first_seen.of(Condition::DrainBlocked(drain.store)));
         // The finding counts the remaining replicas, not the stores.
         finding.count = finding.count - 1 + drain.left;
         finding.bytes = finding.bytes.map(|bytes| bytes + drain.left_bytes);
         regions.extend(&stop.regions);
     }
-    kinds.into_values().map(|(mut finding, regions)| {
+
+    kinds.into_values().map(|BlockedDrains { mut finding, regions }| {
         let room = SUBJECTS_MAX.saturating_sub(finding.subjects.len());
         finding.subjects.extend(regions.into_iter().take(room).map(FindingSubject::Region));
         finding
     })
+}
+
+/// Repairs whose refusal lasts. A lack of targets is left out if a finding already reports too few stores.
+fn blocked_repairs(survey: &Survey, shortage_is_reported: bool) -> impl Iterator<Item = Finding> {
+    let is_new =
+        move |stop: &&RepairStop| !shortage_is_reported || stop.refusal.kind() != RefusalKind::NoTarget;
+    survey.input.repairs.iter().filter(is_new).map(move |stop| blocked_repair(stop, survey))
 }
 
 fn blocked_repair(stop: &RepairStop, survey: &Survey) -> Finding {
@@ -485,7 +592,7 @@ fn blocked_repair(stop: &RepairStop, survey: &Survey) -> Finding {
         count: if all { stop.waiting } else { stop.regions.len() as u64 },
         cause: (stop.refusal.kind() == RefusalKind::Halted).then_some(RegionCause::Halted),
         reason: Some(stop.refusal.clone()),
-        since: survey.first_seen.of(What::Repair(stop.refusal.kind())),
+        since: survey.first_seen.of(Condition::RepairBlocked(stop.refusal.kind())),
         subjects: subjects.collect(),
         ..Finding::of(FindingKind::RepairBlocked)
     }

@@ -226,8 +226,8 @@ fn push_entries(
 /// One item for the whole page.
 fn whole(batch: &RegionBatch<'_>, sum: &PageSum, operators: &[RegionId], now: Time) -> Item {
     let mut trouble = CellTrouble { holes: u64::from(sum.holes), ..CellTrouble::default() };
-    for alike in sum.problems.alike().filter(|alike| !alike.problem.may_be_move(now)) {
-        trouble.add(alike.problem.kinds, alike.count, None);
+    for group in sum.problems.groups().filter(|group| !group.problem.may_be_move(now)) {
+        trouble.add(group.problem.kinds, group.count, None);
     }
     // `min_by_key` returns the first of several equal items.
     let troubled = sum.problems.regions().filter(|(_, problem)| !problem.may_be_move(now));

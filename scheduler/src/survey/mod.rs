@@ -69,9 +69,15 @@ pub struct Survey {
     turn: usize,
 }
 
-/// A Region with a problem that its page did not have before: the Region's ID, the index of the page, and the
-/// index in the page's list of problems.
-type Undated = (RegionId, usize, usize);
+/// A Region with a problem that its page did not have before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Undated {
+    region: RegionId,
+    /// Index of the page.
+    page: usize,
+    /// Index in the page's list of problems.
+    place: usize,
+}
 
 /// The index of a page that does not exist.
 const NOWHERE: u32 = u32::MAX;
@@ -105,14 +111,19 @@ impl Survey {
         let is_unaffected =
             |batch: &RegionBatch<'_>| changed.as_ref().is_some_and(|ranges| !batch.page_overlaps(ranges));
         self.input = input;
+
         let mut unhealthy_peers = self.reader.unhealthy_by_page();
         let mut before: Vec<Option<PageSum>> =
             std::mem::take(&mut self.pages).into_iter().map(Some).collect();
         let places = std::mem::take(&mut self.places);
         let mut pages: Vec<PageSum> = Vec::with_capacity(before.len());
-        let (mut undated, mut left) = (Vec::new(), Vec::new());
-        (self.holes, self.hole_count) = (Vec::new(), 0);
-        (self.crowded, self.crowded_count) = (Vec::new(), 0);
+        let mut undated = Vec::new();
+        let mut left = Vec::new();
+        self.holes = Vec::new();
+        self.hole_count = 0;
+        self.crowded = Vec::new();
+        self.crowded_count = 0;
+
         let mut checker = PageChecker::new(&self.input, self.reader.store_ids().len());
         let mut new_places = vec![NOWHERE; places.len()];
         for batch in self.reader.batches().map(RegionBatch::whole_page) {
@@ -129,8 +140,11 @@ impl Survey {
                 }
                 known => {
                     let checked = checker.page(&batch, &unhealthy, known.as_ref());
-                    let unhealthy = |at: &usize| (checked.problems.region(*at), pages.len(), *at);
-                    undated.extend(checker.undated.iter().map(unhealthy));
+                    undated.extend(checker.undated.iter().map(|&place| Undated {
+                        region: checked.problems.region(place),
+                        page: pages.len(),
+                        place,
+                    }));
                     left.extend(known.map(|sum| sum.problems).filter(|was| was.len() > checker.still));
                     checked
                 }
@@ -138,28 +152,29 @@ impl Survey {
             if pages.len() % TURNS == self.turn || !sum.silent.regions.is_empty() {
                 checker.count(&mut sum, &batch);
             }
+
             self.hole_count += u64::from(sum.holes);
-            if sum.holes > 0 && self.holes.len() < HOLES_MAX {
-                let holes = batch.holes().map(|hole| (hole.start_key, hole.end_key));
-                self.holes.extend(holes.take(HOLES_MAX - self.holes.len()));
+            if sum.holes > 0 {
+                list_holes(&mut self.holes, &batch);
             }
             self.crowded_count += u64::from(sum.crowded);
-            if sum.crowded > 0 && self.crowded.len() < SUBJECTS_MAX {
-                let placement = &self.input.placement;
-                let crowded =
-                    batch.regions().filter(|it| placement.is_crowded(it, placement.rules().list_of(it)));
-                self.crowded.extend(crowded.map(|it| it.id()).take(SUBJECTS_MAX - self.crowded.len()));
+            if sum.crowded > 0 {
+                list_crowded(&mut self.crowded, &batch, &self.input);
             }
+
             if no >= new_places.len() {
                 new_places.resize(no + 1, NOWHERE);
             }
             new_places[no] = u32::try_from(pages.len()).unwrap_or(NOWHERE);
             pages.push(sum);
         }
+
         self.turn = (self.turn + 1) % TURNS;
         left.extend(before.into_iter().flatten().map(|sum| sum.problems));
         date(&mut pages, undated, &left);
-        (self.pages, self.places) = (pages, new_places);
+        self.pages = pages;
+        self.places = new_places;
+
         self.learn();
         self.first_seen.keep(&self.input, &self.holes, self.crowded_count > 0);
     }
@@ -199,6 +214,23 @@ impl Survey {
     }
 }
 
+/// Adds the holes of a page to `listed`, as far as it has room.
+fn list_holes(listed: &mut Vec<(Bytes, Bytes)>, batch: &RegionBatch<'_>) {
+    if listed.len() < HOLES_MAX {
+        let holes = batch.holes().map(|hole| (hole.start_key, hole.end_key));
+        listed.extend(holes.take(HOLES_MAX - listed.len()));
+    }
+}
+
+/// Adds the crowded Regions of a page to `listed`, as far as it has room.
+fn list_crowded(listed: &mut Vec<RegionId>, batch: &RegionBatch<'_>, input: &SurveyInput) {
+    if listed.len() < SUBJECTS_MAX {
+        let placement = &input.placement;
+        let crowded = batch.regions().filter(|it| placement.is_crowded(it, placement.rules().list_of(it)));
+        listed.extend(crowded.map(|it| it.id()).take(SUBJECTS_MAX - listed.len()));
+    }
+}
+
 /// Regions with a problem keep its start time when their page is split or merged. `left` has the problems of
 /// pages that were removed or lost some of their problems.
 fn date(pages: &mut [PageSum], mut undated: Vec<Undated>, left: &[UnhealthyRegions]) {
@@ -207,8 +239,8 @@ fn date(pages: &mut [PageSum], mut undated: Vec<Undated>, left: &[UnhealthyRegio
         return;
     }
     for known in left.iter().flat_map(UnhealthyRegions::known) {
-        if let Ok(found) = undated.binary_search_by_key(&known.region, |(region, ..)| *region) {
-            let (_, page, place) = undated[found];
+        if let Ok(found) = undated.binary_search_by_key(&known.region, |it| it.region) {
+            let Undated { page, place, .. } = undated[found];
             pages[page].problems.date(place, &known);
         }
     }

@@ -106,11 +106,16 @@ impl<'a> PageChecker<'a> {
         unhealthy: &[(RegionId, Arc<UnhealthyPeers>)],
         before: Option<&PageSum>,
     ) -> PageSum {
-        let (mut regions, mut holes, mut crowded, mut ids_hash) = (0, 0, 0, 0_u64);
-        let (mut survives, mut fragile) = (0, 0);
         self.problems.clear();
         self.undated.clear();
         self.still = 0;
+
+        let mut regions = 0;
+        let mut holes = 0;
+        let mut ids_hash = 0_u64;
+        let mut crowded = 0;
+        let mut survives = 0;
+        let mut fragile = 0;
         let mut from = 0;
         let placement = &self.input.placement;
         for (entry, list) in batch.entries().zip(batch.rule_lists(placement.rules())) {
@@ -121,15 +126,18 @@ impl<'a> PageChecker<'a> {
             regions += 1;
             ids_hash = (ids_hash ^ region.id().0).wrapping_mul(HASH_FACTOR).rotate_left(23);
             self.count_leader(region.leader_slot());
+
             crowded += u16::from(placement.is_crowded(&region, list));
             let level = self.domains.widest_survived(&region);
             survives = level.max(survives);
             fragile += u16::from(self.domains.is_fragile(level));
+
             let unhealthy_peers = unhealthy_peers_of(unhealthy, region.id());
             let fit = placement.fit_if_unhealthy(&region, list, unhealthy_peers);
             let lacks_stores = || self.short_lists.get(list.index()) == Some(&true);
             let classified = fit.and_then(|fit| classify(&fit, region.epoch().conf_ver, lacks_stores));
             let Some(classified) = classified else { continue };
+
             let mut problem = ProblemDetails::new(&classified, self.now);
             match before.and_then(|before| before.problems.known_of(region.id(), &mut from)) {
                 Some(known) => {
@@ -145,6 +153,7 @@ impl<'a> PageChecker<'a> {
                 problem,
             );
         }
+
         let mut sum = PageSum {
             version: batch.page_version(),
             unhealthy_hash: hash_of(unhealthy),

@@ -14,9 +14,9 @@ pub(super) struct UnhealthyRegion {
     kib: u32,
     /// Index in the page, which has at most 128 entries.
     pub at: u8,
-    /// Index in `UnhealthyRegions::alike`. Each Region adds at most one entry when it is checked, and one
+    /// Index in `UnhealthyRegions::groups`. Each Region adds at most one entry when it is checked, and one
     /// more when it gets its earlier start time.
-    alike: u8,
+    group: u8,
 }
 
 /// The data that some Regions of a page have in common.
@@ -26,6 +26,7 @@ pub(super) struct ProblemDetails {
     pub worst: Option<RegionProblem>,
     pub kinds: ProblemKinds,
     pub cause: Option<RegionCause>,
+    /// Another store that contributes to the problem, besides the one in `cause`.
     pub also: Option<StoreId>,
     pub since: Time,
     /// Since when all living voters but one are far behind.
@@ -44,7 +45,7 @@ pub(super) struct SameProblem {
 #[derive(Debug, Default)]
 pub(super) struct UnhealthyRegions {
     regions: Vec<UnhealthyRegion>,
-    alike: Vec<SameProblem>,
+    groups: Vec<SameProblem>,
 }
 
 /// The known start time of a Region's problem.
@@ -80,19 +81,19 @@ impl UnhealthyRegions {
 
     pub fn clear(&mut self) {
         self.regions.clear();
-        self.alike.clear();
+        self.groups.clear();
     }
 
     /// A copy without unused memory.
     pub fn exact(&self) -> UnhealthyRegions {
-        UnhealthyRegions { regions: self.regions.to_vec(), alike: self.alike.to_vec() }
+        UnhealthyRegions { regions: self.regions.to_vec(), groups: self.groups.to_vec() }
     }
 
     /// Adds a Region at the end.
     pub fn push(&mut self, region: RegionId, at: usize, kib: u32, problem: ProblemDetails) {
         let at = u8::try_from(at).expect("a page has at most 128 entries");
-        let alike = self.enter(problem, kib);
-        self.regions.push(UnhealthyRegion { region, kib, at, alike });
+        let group = self.enter(problem, kib);
+        self.regions.push(UnhealthyRegion { region, kib, at, group });
     }
 
     /// The Region at this index of the list.
@@ -102,11 +103,11 @@ impl UnhealthyRegions {
 
     /// In key order.
     pub fn regions(&self) -> impl Iterator<Item = (&UnhealthyRegion, &ProblemDetails)> + '_ {
-        self.regions.iter().map(|region| (region, &self.alike[usize::from(region.alike)].problem))
+        self.regions.iter().map(|region| (region, &self.groups[usize::from(region.group)].problem))
     }
 
-    pub fn alike(&self) -> impl Iterator<Item = &SameProblem> + '_ {
-        self.alike.iter().filter(|alike| alike.count > 0)
+    pub fn groups(&self) -> impl Iterator<Item = &SameProblem> + '_ {
+        self.groups.iter().filter(|group| group.count > 0)
     }
 
     /// The problem of the Region at this index of the page.
@@ -133,25 +134,25 @@ impl UnhealthyRegions {
 
     /// Sets the start time of the Region at this index of the list.
     pub fn date(&mut self, place: usize, known: &KnownProblem) {
-        let UnhealthyRegion { kib, alike, .. } = self.regions[place];
-        let before = &mut self.alike[usize::from(alike)];
+        let UnhealthyRegion { kib, group, .. } = self.regions[place];
+        let before = &mut self.groups[usize::from(group)];
         let mut problem = before.problem;
         known.date(&mut problem);
         before.count -= 1;
         before.kib -= u64::from(kib);
-        self.regions[place].alike = self.enter(problem, kib);
+        self.regions[place].group = self.enter(problem, kib);
     }
 
     /// Heap memory in bytes.
     #[cfg(test)]
     pub fn heap_bytes(&self) -> usize {
         self.regions.capacity() * size_of::<UnhealthyRegion>()
-            + self.alike.capacity() * size_of::<SameProblem>()
+            + self.groups.capacity() * size_of::<SameProblem>()
     }
 
     fn known_at(&self, place: usize) -> KnownProblem {
         let region = &self.regions[place];
-        let problem = &self.alike[usize::from(region.alike)].problem;
+        let problem = &self.groups[usize::from(region.group)].problem;
         KnownProblem {
             region: region.region,
             worst: problem.worst,
@@ -163,14 +164,14 @@ impl UnhealthyRegions {
     /// Adds a Region to the group with this problem. Returns the index of the group.
     fn enter(&mut self, problem: ProblemDetails, kib: u32) -> u8 {
         // Search from the end, because neighbours mostly have the same problem.
-        let known = self.alike.iter().rposition(|alike| alike.problem == problem);
+        let known = self.groups.iter().rposition(|group| group.problem == problem);
         let place = known.unwrap_or_else(|| {
-            self.alike.push(SameProblem { problem, count: 0, kib: 0 });
-            self.alike.len() - 1
+            self.groups.push(SameProblem { problem, count: 0, kib: 0 });
+            self.groups.len() - 1
         });
-        self.alike[place].count += 1;
-        self.alike[place].kib += u64::from(kib);
-        u8::try_from(place).expect("128 Regions have at most 256 problems, see `UnhealthyRegion::alike`")
+        self.groups[place].count += 1;
+        self.groups[place].kib += u64::from(kib);
+        u8::try_from(place).expect("128 Regions have at most 256 problems, see `UnhealthyRegion::group`")
     }
 }
 

@@ -139,26 +139,8 @@ pub(crate) fn steps_of(
     view: &RegionView,
     stores: &mut Vec<Refusal>,
 ) -> Result<(Cause, Vec<Step>), Refusal> {
-    let mut incoming_peer = || {
-        let weight = cluster.weight_kib(slot);
-        let opening = fix.opening().ok_or(Refusal::NothingToDo(view.meta.id))?;
-        let is_witness = |opening: Opening| {
-            cluster.rules_of(view).rules.get(opening.rule).is_some_and(|rule| rule.is_witness)
-        };
-        let peer = |store, filled| Peer {
-            // The peer that changes its rule may have to drop its data, or may have none. The new one has it
-            // then.
-            is_witness: is_witness(opening) && is_witness(filled),
-            ..Peer::learner(PeerId(0), store)
-        };
-        let chosen = choose_store(cluster, view, opening, weight, now, stores);
-        chosen.map(|store| peer(store, opening)).or_else(|refusal| {
-            let others = substitutes(cluster, view, opening.rule, now).into_iter();
-            let mut openings = others.map(|rule| Opening { rule, ..opening });
-            let chosen = |other| choose_store(cluster, view, other, weight, now, &mut Vec::new()).ok();
-            openings.find_map(|other| Some(peer(chosen(other)?, other))).ok_or(refusal)
-        })
-    };
+    let mut incoming_peer = || choose_new_peer(fix, cluster, now, slot, view, stores);
+
     match fix {
         PlacementFix::LeaveJoint => {
             let demoting = view.meta.peer(view.leader.id).filter(|p| p.role == PeerRole::DemotingVoter);
@@ -166,11 +148,13 @@ pub(crate) fn steps_of(
             Ok((Cause::LeaveJoint, build::leave_joint(view, next)))
         }
         PlacementFix::Split => {
-            let (start_key, end_key) = (view.meta.start_key.clone(), view.meta.end_key.clone());
+            let start_key = view.meta.start_key.clone();
+            let end_key = view.meta.end_key.clone();
             let keys = cluster.split_keys(&start_key, &end_key, SPLIT_KEYS_MAX);
             let split = Step::SplitRegion { policy: SplitPolicy::UseKey, keys, start_key, end_key };
             Ok((Cause::SplitAtRules, vec![split]))
         }
+
         PlacementFix::Replace { old, cause, learner, .. } => {
             let new = match learner {
                 Some(learner) => IncomingPeer::Present(learner),
@@ -189,6 +173,7 @@ pub(crate) fn steps_of(
             let next = leads.then(|| choose_any_leader(cluster, view, old.id, now)).transpose()?;
             Ok((Cause::RemoveDamagedPeer, build::remove(view, old, next)))
         }
+
         PlacementFix::Add { votes: true, .. } => {
             Ok((Cause::AddMissingPeer, build::add(IncomingPeer::New(incoming_peer()?))))
         }
@@ -199,6 +184,7 @@ pub(crate) fn steps_of(
             Ok((Cause::PromoteLearner, build::add(IncomingPeer::Present(learner))))
         }
         PlacementFix::WaitFor { learner, .. } => Err(Refusal::PeerUnhealthy(learner)),
+
         PlacementFix::TransferLeader => {
             let to = if view.leader.is_witness {
                 choose_any_leader(cluster, view, view.leader.id, now)?
@@ -218,6 +204,37 @@ pub(crate) fn steps_of(
             Ok((cause, vec![Step::SwitchWitness(new)]))
         }
     }
+}
+
+/// The learner that a fix adds. If no store may fill the fix's own place, the places of substitute rules are
+/// tried. The reasons of stores that refuse the first place are added to `stores`.
+fn choose_new_peer(
+    fix: PlacementFix,
+    cluster: &Cluster,
+    now: Time,
+    slot: Slot,
+    view: &RegionView,
+    stores: &mut Vec<Refusal>,
+) -> Result<Peer, Refusal> {
+    let weight = cluster.weight_kib(slot);
+    let opening = fix.opening().ok_or(Refusal::NothingToDo(view.meta.id))?;
+
+    let is_witness =
+        |opening: Opening| cluster.rules_of(view).rules.get(opening.rule).is_some_and(|rule| rule.is_witness);
+    let peer = |store, filled| Peer {
+        // The peer that changes its rule may have to drop its data, or may have none. The new one has it
+        // in that case.
+        is_witness: is_witness(opening) && is_witness(filled),
+        ..Peer::learner(PeerId(0), store)
+    };
+
+    let chosen = choose_store(cluster, view, opening, weight, now, stores);
+    chosen.map(|store| peer(store, opening)).or_else(|refusal| {
+        let others = substitutes(cluster, view, opening.rule, now).into_iter();
+        let mut openings = others.map(|rule| Opening { rule, ..opening });
+        let chosen = |other| choose_store(cluster, view, other, weight, now, &mut Vec::new()).ok();
+        openings.find_map(|other| Some(peer(chosen(other)?, other))).ok_or(refusal)
+    })
 }
 
 /// Checks whether the switch of a peer to this witness flag may start now.

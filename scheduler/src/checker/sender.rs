@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::cluster::{
-    Cluster, SchedulerName, check_has_leaders, check_senders, may_give_leader, may_lead, sends_little,
+    Cluster, SchedulerName, Store, check_has_leaders, check_senders, may_give_leader, may_lead, sends_little,
 };
-use crate::index::flag;
-use crate::model::{Peer, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time};
+use crate::index::{Slot, flag};
+use crate::model::{Peer, PeerRole, RegionId, RegionView, StoreHealth, StoreId, StoreState, Time};
 use crate::operator::Step;
 
 /// A smaller snapshot is not worth two leader transfers to keep it within its zone.
@@ -53,60 +53,41 @@ pub(super) fn relieve_sender(
     old: Peer,
     steps: &mut Vec<Step>,
 ) {
-    let (sender, new, add_at) = match steps[..] {
-        [Step::AddLearner(new), ..] if view.leader.id != old.id => (view.leader.store, new, 0),
-        [Step::TransferLeader { to, .. }, Step::AddLearner(new), ..] => (to.store, new, 1),
+    let (sender, new, transfers_first) = match steps[..] {
+        [Step::AddLearner(new), ..] if view.leader.id != old.id => (view.leader.store, new, false),
+        [Step::TransferLeader { to, .. }, Step::AddLearner(new), ..] => (to.store, new, true),
         _ => return,
     };
     let leaving = cluster.stores.get(old.store).filter(|store| store.state() == StoreState::Offline);
     let (Some(leaving), Some(slot)) = (leaving, cluster.index.find(view.meta.id)) else { return };
-    // The leader of an idle Region reports late that a store has failed.
-    let is_connected = |peer: &Peer| {
-        cluster
-            .stores
-            .get(peer.store)
-            .is_some_and(|store| store.health(now, &cluster.config) == StoreHealth::Connected)
-    };
-    let is_healthy =
-        || view.down.is_empty() && view.pending.is_empty() && view.meta.peers.iter().all(is_connected);
+
     let weight_kib = cluster.weight_kib(slot);
     let is_nearer = cluster.share_zone(old.store, new.store)
         && !cluster.share_zone(sender, new.store)
         && cluster.peer_kib(&new, weight_kib) > NEAR_SNAPSHOT_KIB_MIN
         && sends_little(cluster, old.store);
-    if sends_little(cluster, sender) && !is_nearer || !is_healthy() {
+    if sends_little(cluster, sender) && !is_nearer || !is_healthy(cluster, now, view) {
         return;
     }
-    let can_send = !old.is_witness
-        && !leaving.is_unreached
-        && leaving.check_space(&cluster.config).is_ok()
-        && !leaving.stats.is_busy
-        && !leaving.stats.is_stopping
-        && check_has_leaders(cluster, leaving).is_ok();
-    if add_at == 1 && can_send {
+
+    let can_send = !old.is_witness && can_send_snapshot(cluster, leaving);
+    if transfers_first && can_send {
         // The leaving store sends the snapshot itself, and transfers its leadership afterwards.
         steps.swap(0, 1);
     }
-    // An additional transfer interrupts clients, so it must not move a leader that was placed on purpose.
-    let may_transfer = || {
-        cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok()
-            && cluster.config.leader_schedule_limit > 0
-            && cluster.stores.get(sender).is_some_and(|store| may_give_leader(cluster, store).is_ok())
-            && cluster.check_balance(slot).is_ok()
-            && !cluster.is_placed_by_load(slot)
-            && !cluster.is_in_spread_range(slot)
-            && !cluster.scattered.holds(view.meta.id, now)
-    };
+
+    let may_transfer = || may_add_transfer(cluster, now, view, slot, sender);
     let is_blocked = check_senders(cluster, view, steps, weight_kib).is_err();
     // For bandwidth alone, it must save a noticeable time.
-    let needs_sender = is_blocked && (add_at == 1 || cluster.has_slow_snapshots && may_transfer());
+    let needs_sender = is_blocked && (transfers_first || cluster.has_slow_snapshots && may_transfer());
+
     let from = view.leader.store;
     let to_leaving = Step::TransferLeader { from, to: old };
     let idle = (needs_sender && !(is_nearer && can_send)).then(|| idle_voter(cluster, now, view)).flatten();
     if let Some(to) = idle {
         steps.retain(|step| !matches!(step, Step::TransferLeader { .. }));
         steps.insert(0, Step::TransferLeader { from, to });
-    } else if add_at == 0
+    } else if !transfers_first
         && (needs_sender || is_nearer && may_transfer())
         && can_send
         && old.role == PeerRole::Voter
@@ -120,6 +101,38 @@ pub(super) fn relieve_sender(
         steps.insert(0, to_leaving);
         steps.insert(2, Step::TransferLeader { from: old.store, to: view.leader });
     }
+}
+
+/// True if no peer is down or pending. The leader of an idle Region reports late that a store has failed, so
+/// the stores are checked too.
+fn is_healthy(cluster: &Cluster, now: Time, view: &RegionView) -> bool {
+    let is_connected = |peer: &Peer| {
+        cluster
+            .stores
+            .get(peer.store)
+            .is_some_and(|store| store.health(now, &cluster.config) == StoreHealth::Connected)
+    };
+    view.down.is_empty() && view.pending.is_empty() && view.meta.peers.iter().all(is_connected)
+}
+
+fn can_send_snapshot(cluster: &Cluster, store: &Store) -> bool {
+    !store.is_unreached
+        && store.check_space(&cluster.config).is_ok()
+        && !store.stats.is_busy
+        && !store.stats.is_stopping
+        && check_has_leaders(cluster, store).is_ok()
+}
+
+/// Whether the leadership may leave `sender` only to relieve it. An additional transfer interrupts clients,
+/// so it must not move a leader that was placed on purpose.
+fn may_add_transfer(cluster: &Cluster, now: Time, view: &RegionView, slot: Slot, sender: StoreId) -> bool {
+    cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok()
+        && cluster.config.leader_schedule_limit > 0
+        && cluster.stores.get(sender).is_some_and(|store| may_give_leader(cluster, store).is_ok())
+        && cluster.check_balance(slot).is_ok()
+        && !cluster.is_placed_by_load(slot)
+        && !cluster.is_in_spread_range(slot)
+        && !cluster.scattered.holds(view.meta.id, now)
 }
 
 /// The follower that may lead and sends least, if it sends little.

@@ -428,7 +428,7 @@ impl Cluster {
             && !self.rules.written().crosses(start_key, end_key)
     }
 
-    /// Responds [`StoreStatus::keeps_voters`] without the cost of a whole status.
+    /// Computes [`StoreStatus::keeps_voters`] without the cost of a whole status.
     pub fn keeps_voters(&self, store: StoreId, now: Time) -> bool {
         let store = self.stores.get(store);
         store.is_some_and(|s| {

@@ -177,6 +177,7 @@ fn lasts(refusal: &Refusal) -> bool {
         // Use the whole time between two replicas, not the remaining time. Otherwise, the response would
         // change back and forth.
         Refusal::StoreLimit { .. } => refusal.refill_ms().is_some_and(|ms| ms > REFILL_MS_MAX),
+
         Refusal::Halted
         | Refusal::SwitchedOff(_)
         | Refusal::CheckerPaused { .. }
@@ -199,6 +200,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::NotVoter(_)
         | Refusal::TimesOut { .. }
         | Refusal::Full { .. } => true,
+
         Refusal::UnknownRegion(_)
         | Refusal::UnknownStore(_)
         | Refusal::BadReport { .. }

@@ -279,6 +279,7 @@ impl OperatorController {
             self.end(now, running, progress.changes);
             return;
         }
+
         // The heartbeat that completes a transfer comes from a new leader, which may at first report a
         // healthy peer as down.
         let has_advanced =
@@ -286,55 +287,61 @@ impl OperatorController {
         for change in progress.changes {
             self.log(now, &running.operator, change);
         }
-        // Without a majority, no change of a Region ends. Its operator would keep others from starting until
-        // it times out.
-        let may_wait = has_advanced || running.operator.kind() == OperatorKind::Admin;
-        if !may_wait && self.cluster.check_majority(view, now).is_err() {
-            let reason = EndReason::Cancelled("the majority of the replicas is lost");
-            self.end(now, running, vec![OperatorChange::Ended(reason)]);
+        if let Some(reason) = self.reason_to_cancel(now, &running, view, has_advanced) {
+            self.end(now, running, vec![OperatorChange::Ended(EndReason::Cancelled(reason))]);
             return;
         }
-        let step = running.operator.steps.get(running.operator.current);
-        if step.is_some_and(|step| !merge::is_possible(step, view, &self.cluster)) {
-            let reason = EndReason::Cancelled("the two regions are not to merge any more");
-            self.end(now, running, vec![OperatorChange::Ended(reason)]);
-            return;
-        }
-        if step.and_then(Step::receiver).is_some() && view.leader.is_witness {
-            let reason = EndReason::Cancelled("a witness leads the region and has no data to send");
-            self.end(now, running, vec![OperatorChange::Ended(reason)]);
-            return;
-        }
-        // The steps were planned for other rules or labels. A joint state can only be left, so it needs no
-        // check.
-        if running.rules_version != self.cluster.rules_version && !view.meta.is_joint() {
-            let Operator { cause, steps, current, .. } = &running.operator;
-            if check_outcome(*cause, &steps[*current..], view, &self.cluster, now).is_err() {
-                let reason =
-                    EndReason::Cancelled("placement rules or store labels have changed and forbid it");
-                self.end(now, running, vec![OperatorChange::Ended(reason)]);
-                return;
-            }
-        }
-        if self.removes_needed_learner(now, &running.operator, view) {
-            let reason = EndReason::Cancelled("a placement rule needs the demoted voter as a learner");
-            self.end(now, running, vec![OperatorChange::Ended(reason)]);
-            return;
-        }
-        if self.gives_way(now, &running.operator, view) {
-            let reason = EndReason::Cancelled("a replica is lost and its repair goes first");
-            self.end(now, running, vec![OperatorChange::Ended(reason)]);
-            return;
-        }
+
         self.effects.extend(progress.command.map(Effect::Command));
         if let Some(why) = running.operator.waits_for() {
             self.notes.refused(Subject::Region(view.meta.id), why.clone(), now);
         }
+
         running.next_check = running.operator.next_check().max(now.after_ms(1));
         let influence = running.operator.influence(view, &self.cluster);
         self.cluster.change_influence(&running.influence, &influence);
         running.influence = influence;
         self.running.insert(running);
+    }
+
+    /// Why an operator must not continue, if so. `has_advanced` is true if it has just completed a step.
+    fn reason_to_cancel(
+        &self,
+        now: Time,
+        running: &Running,
+        view: &RegionView,
+        has_advanced: bool,
+    ) -> Option<&'static str> {
+        let operator = &running.operator;
+
+        // Without a majority, no change of a Region ends. Its operator would keep others from starting until
+        // it times out.
+        let may_wait = has_advanced || operator.kind() == OperatorKind::Admin;
+        if !may_wait && self.cluster.check_majority(view, now).is_err() {
+            return Some("the majority of the replicas is lost");
+        }
+
+        let step = operator.steps.get(operator.current);
+        if step.is_some_and(|step| !merge::is_possible(step, view, &self.cluster)) {
+            return Some("the two regions are not to merge any more");
+        }
+        if step.and_then(Step::receiver).is_some() && view.leader.is_witness {
+            return Some("a witness leads the region and has no data to send");
+        }
+
+        // The steps were planned for other rules or labels. A joint state can only be left, so it needs no
+        // check.
+        if running.rules_version != self.cluster.rules_version && !view.meta.is_joint() {
+            let left = &operator.steps[operator.current..];
+            if check_outcome(operator.cause, left, view, &self.cluster, now).is_err() {
+                return Some("placement rules or store labels have changed and forbid it");
+            }
+        }
+        if self.removes_needed_learner(now, operator, view) {
+            return Some("a placement rule needs the demoted voter as a learner");
+        }
+
+        self.gives_way(now, operator, view).then_some("a replica is lost and its repair goes first")
     }
 
     /// True when a repair is about to remove a misplaced voter that it has demoted, and that now fills the

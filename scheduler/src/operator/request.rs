@@ -240,10 +240,11 @@ impl Requested<'_> {
                 };
                 Ok(vec![Step::AddLearner(peer)])
             }
+
             OperatorRequest::RemovePeer { store, .. } => {
                 // Like for every operator, the number of healthy voters is checked before the command is
                 // sent.
-                let old = *view.meta.peer_on(*store).ok_or(Refusal::HoldsNoReplica(*store))?;
+                let old = self.peer_on(*store)?;
                 // Keep a running repair if the requested operator could only wait.
                 if is_repaired {
                     guard::check_removable(&old, view, self.cluster, self.now)?;
@@ -252,37 +253,28 @@ impl Requested<'_> {
                 Ok(build::remove(view, old, next))
             }
             OperatorRequest::ForceRemovePeer { store, .. } => {
-                let old = *view.meta.peer_on(*store).ok_or(Refusal::HoldsNoReplica(*store))?;
+                let old = self.peer_on(*store)?;
                 guard::check_discardable(&old, view, self.cluster, self.now)?;
                 Ok(build::remove(view, old, self.next_leader(old)?))
             }
-            OperatorRequest::TransferPeer { from, to, .. } => {
-                let old = *view.meta.peer_on(*from).ok_or(Refusal::HoldsNoReplica(*from))?;
-                let next = self.next_leader(old).unwrap_or_default();
-                let config = &self.cluster.config;
-                let is_witness = config.is_witness(&old) && view.leader.id != old.id;
-                let new = match self.incoming_peer(*to)? {
-                    IncomingPeer::New(peer) => IncomingPeer::New(Peer { is_witness, ..peer }),
-                    IncomingPeer::Present(peer) if config.is_witness(&peer) && !is_witness => {
-                        return Err(Refusal::HoldsReplica(*to));
-                    }
-                    present @ IncomingPeer::Present(_) => present,
-                };
-                Ok(build::replace(view, old, new, next))
-            }
+
+            OperatorRequest::TransferPeer { from, to, .. } => self.transfer_peer(*from, *to),
             OperatorRequest::TransferRegion { targets, .. } => self.rearrange(targets),
             OperatorRequest::TransferLeader { to, .. } => {
-                let to = *view.meta.peer_on(*to).ok_or(Refusal::HoldsNoReplica(*to))?;
+                let to = self.peer_on(*to)?;
                 self.check_can_lead(&to)?;
                 Ok(vec![Step::TransferLeader { from: view.leader.store, to }])
             }
+
             OperatorRequest::Split { policy, keys, .. } => {
                 check_split_keys(view, *policy, keys)?;
-                let (start_key, end_key) = (view.meta.start_key.clone(), view.meta.end_key.clone());
+                let start_key = view.meta.start_key.clone();
+                let end_key = view.meta.end_key.clone();
                 Ok(vec![Step::SplitRegion { policy: *policy, keys: keys.clone(), start_key, end_key }])
             }
             // A merge has two operators, which `start_merge` creates.
             OperatorRequest::Merge { .. } => Ok(Vec::new()),
+
             OperatorRequest::Scatter { group, skips_limits, .. } => {
                 let share = |store| self.cluster.scattered.share(group, store);
                 let scatter = Scatter { share: &share, moves: &|_| true, moves_leader: true };
@@ -293,6 +285,28 @@ impl Requested<'_> {
                 Ok(steps)
             }
         }
+    }
+
+    /// The steps that move a replica between two stores. A witness stays a witness unless it leads.
+    fn transfer_peer(&self, from: StoreId, to: StoreId) -> Result<Vec<Step>, Refusal> {
+        let old = self.peer_on(from)?;
+        let next = self.next_leader(old).unwrap_or_default();
+
+        let config = &self.cluster.config;
+        let is_witness = config.is_witness(&old) && self.view.leader.id != old.id;
+        let new = match self.incoming_peer(to)? {
+            IncomingPeer::New(peer) => IncomingPeer::New(Peer { is_witness, ..peer }),
+            IncomingPeer::Present(peer) if config.is_witness(&peer) && !is_witness => {
+                return Err(Refusal::HoldsReplica(to));
+            }
+            present @ IncomingPeer::Present(_) => present,
+        };
+
+        Ok(build::replace(self.view, old, new, next))
+    }
+
+    fn peer_on(&self, store: StoreId) -> Result<Peer, Refusal> {
+        self.view.meta.peer_on(store).copied().ok_or(Refusal::HoldsNoReplica(store))
     }
 
     fn next_leader(&self, leaving: Peer) -> Result<Option<Peer>, Refusal> {

@@ -42,10 +42,24 @@ pub(crate) struct Operator {
     size_mib: u64,
     sent: Option<Sent>,
     waits: Option<Wait>,
-    /// Leader and term of the Region, and when the planner first saw them.
-    led: (PeerId, u64, Time),
+    leadership: Leadership,
     /// Number of keys at which the current step still had to split at the last check.
     keys_left: usize,
+}
+
+/// The leader and term of the Region.
+#[derive(Clone, Copy, Debug)]
+struct Leadership {
+    leader: PeerId,
+    term: u64,
+    /// When the planner first saw them.
+    since: Time,
+}
+
+impl Leadership {
+    fn of(region: &RegionView, now: Time) -> Leadership {
+        Leadership { leader: region.leader.id, term: region.term, since: now }
+    }
 }
 
 /// The last command, and its receiver. A store drops a command when the epoch or the leader has changed.
@@ -100,7 +114,7 @@ impl Operator {
             size_mib: region.size_mib(),
             sent: None,
             waits: None,
-            led: (region.leader.id, region.term, now),
+            leadership: Leadership::of(region, now),
             keys_left: usize::MAX,
         }
     }
@@ -144,9 +158,10 @@ impl Operator {
     /// the step waits.
     pub fn advance(&mut self, region: &RegionView, cluster: &Cluster, now: Time) -> OperatorProgress {
         let mut progress = OperatorProgress::default();
-        if (self.led.0, self.led.1) != (region.leader.id, region.term) {
-            self.led = (region.leader.id, region.term, now);
+        if self.leadership.leader != region.leader.id || self.leadership.term != region.term {
+            self.leadership = Leadership::of(region, now);
         }
+
         // An eviction has succeeded whichever peer took over.
         if self.cause.evicts()
             && let Some(Step::TransferLeader { from, to }) = self.steps.get_mut(self.current)
@@ -170,13 +185,16 @@ impl Operator {
             progress.over = true;
             return progress;
         };
+
         // A store may split at only some of the keys. The time limit of the step starts again after each
         // split.
         let left = step.keys_left(&region.meta);
         if left < self.keys_left {
-            (self.keys_left, self.step_started) = (left, now);
+            self.keys_left = left;
+            self.step_started = now;
         }
-        let leader_knows = now.ms_since(self.led.2) >= LEADER_LEARNS_MS;
+
+        let leader_knows = now.ms_since(self.leadership.since) >= LEADER_LEARNS_MS;
         let may_go = guard::check_pending(step, region, leader_knows).and_then(|()| {
             guard::may_go(self.cause, step, &self.steps[..self.current], region, cluster, now)
         });
@@ -186,6 +204,7 @@ impl Operator {
             progress.over = true;
             return progress;
         }
+
         self.waits = waits_for.map(|why| Wait { checked: now, why });
         if self.waits.is_none() {
             progress.command = self.command(region, cluster, now);
@@ -219,12 +238,36 @@ impl Operator {
 
     /// How the remaining steps will change each store, based on the newest state of the Region.
     pub fn influence(&self, region: &RegionView, cluster: &Cluster) -> Vec<(StoreId, Influence)> {
+        let left = self.steps.get(self.current..).unwrap_or_default();
+        let mut all = self.influence_of_steps(left, region, cluster);
+
+        // The Region's load follows its replicas and its leader to where the last step leaves them.
+        let index = &cluster.index;
+        if let Some(footprint) = index.find(self.region).and_then(|slot| cluster.heat.footprint(slot, index))
+        {
+            let (peers, leader) = outcome(region, left);
+            let shift = footprint.shift(&footprint.placed(&places(&peers, leader)));
+            all.extend(
+                shift.into_iter().map(|(store, load)| (store, Influence { load, ..Influence::default() })),
+            );
+        }
+        all
+    }
+
+    /// How each of the steps changes the replicas, leaders, snapshots and merges of stores.
+    fn influence_of_steps(
+        &self,
+        steps: &[Step],
+        region: &RegionView,
+        cluster: &Cluster,
+    ) -> Vec<(StoreId, Influence)> {
         let kib = |peer: &Peer| cluster.peer_kib(peer, self.weight_kib);
         let weight = |peer: &Peer| i64::try_from(kib(peer)).unwrap_or(i64::MAX);
         let is_there = |peer: &Peer| region.meta.peer(peer.id).is_some();
+
         let mut leader = region.leader.store;
         let mut all = Vec::new();
-        for step in self.steps.get(self.current..).unwrap_or_default() {
+        for step in steps {
             match step {
                 Step::AddLearner(peer) | Step::SwitchWitness(peer) => {
                     let present = region.meta.peer(peer.id);
@@ -269,14 +312,6 @@ impl Operator {
                     all.extend(stores.map(|peer| (peer.store, merges)));
                 }
             }
-        }
-        let index = &cluster.index;
-        if let Some(now) = index.find(self.region).and_then(|slot| cluster.heat.footprint(slot, index)) {
-            let (peers, leader) = outcome(region, self.steps.get(self.current..).unwrap_or_default());
-            let shift = now.shift(&now.placed(&places(&peers, leader)));
-            all.extend(
-                shift.into_iter().map(|(store, load)| (store, Influence { load, ..Influence::default() })),
-            );
         }
         all
     }

@@ -55,7 +55,7 @@ pub struct Placement {
     confirmed_down: Arc<BTreeSet<PeerId>>,
     /// Indexed by the store numbers of the index.
     stores: Vec<StoreStatus>,
-    /// The response of [`StoreStatus::keeps_voters`] for each store. Same indexes.
+    /// The result of [`StoreStatus::keeps_voters`] for each store. Same indexes.
     keeps_voters: Vec<bool>,
     /// The zones of each rule list, indexed by `ListNo`.
     zones: Vec<Zones>,

@@ -58,7 +58,7 @@ impl StoreStatus {
     }
 }
 
-/// Responds [`StoreStatus::keeps_voters`] without the cost of a whole status.
+/// Computes [`StoreStatus::keeps_voters`] without the cost of a whole status.
 pub(crate) fn keeps_voters(health: StoreHealth, is_offline: bool) -> bool {
     health.problem().is_none() && !is_offline
 }

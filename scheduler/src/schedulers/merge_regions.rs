@@ -165,6 +165,7 @@ impl MergeRegions {
         let interval_ms = control.cluster.config.split_merge_interval_ms;
         self.ages.note(control.ids.next_id(), interval_ms, now);
         self.forget_merged_sizes(&control.cluster.index, now);
+
         let may_run = now >= self.run_at
             && control.cluster.config.max_merge_region_kib > 0
             && control.cluster.index.is_complete()
@@ -173,6 +174,7 @@ impl MergeRegions {
         let Some(settled_below) = self.ages.settled_below(interval_ms, now).filter(|_| may_run) else {
             return;
         };
+
         let (regions, next) = candidates(&control.cluster, &self.next_key, settled_below, &self.merged);
         // Without the Region before it, the first one cannot be judged. The run before this one did that.
         let mut at = usize::from(!self.next_key.is_empty());
@@ -186,17 +188,20 @@ impl MergeRegions {
                 at += 1;
                 continue;
             }
+
             if attempts == ATTEMPTS_PER_RUN {
                 // The next run continues with this pair, and needs the Region before it.
                 self.next_key = control.cluster.index.start_key(regions[at - 1].slot);
                 return;
             }
             attempts += 1;
+
             let goes_right = goes_right(&control.cluster.config, left.size_kib, right.size_kib);
             let (source, target) = if goes_right { (left, right) } else { (right, left) };
             match merge_into(control, now, source.slot, target.slot, Cause::MergeRegion) {
                 Ok(()) => {
-                    let (size_kib, keys) = (left.size_kib + right.size_kib, left.keys + right.keys);
+                    let size_kib = left.size_kib + right.size_kib;
+                    let keys = left.keys + right.keys;
                     let target = control.cluster.index.counters(target.slot).id();
                     self.merged.insert(target, MergedSize { size_kib, keys, at: now });
                     self.has_found = true;
@@ -216,6 +221,19 @@ impl MergeRegions {
                 }
             }
         }
+
+        self.plan_next_run(control, &regions, next, now);
+    }
+
+    /// Sets where and when the next run begins, after a run has looked at all `regions`. `next` is the key
+    /// after them, or None at the end of a pass.
+    fn plan_next_run(
+        &mut self,
+        control: &OperatorController,
+        regions: &[MergeCandidate],
+        next: Option<Bytes>,
+        now: Time,
+    ) {
         let overlap =
             regions.len().checked_sub(OVERLAP).filter(|first| *first > 0).map(|at| regions[at].slot);
         match (next, overlap) {
@@ -226,7 +244,8 @@ impl MergeRegions {
                 let is_busy = self.has_found || control.count(OperatorKind::Merge) > 0;
                 self.idle_ms = if is_busy { 0 } else { (2 * self.idle_ms).clamp(IDLE_MS_MIN, IDLE_MS_MAX) };
                 self.run_at = now.after_ms(self.idle_ms);
-                (self.next_key, self.has_found) = (Bytes::new(), false);
+                self.next_key = Bytes::new();
+                self.has_found = false;
             }
         }
     }

@@ -149,23 +149,12 @@ impl Pass {
         let mut looked_at = 0;
         while now >= self.run_at && looked_at < regions_max {
             let Some(range) = target.ranges.get(self.nth) else {
-                let is_even = self.moves && !self.has_found;
-                let pause_ms = match (self.moves, self.has_found) {
-                    (false, _) => 0,
-                    (true, false) => IDLE_MS,
-                    (true, true) => AGAIN_MS,
-                };
-                let run_at = now.after_ms(pause_ms);
-                *self = if self.moves {
-                    Pass { run_at, ..Pass::default() }
-                } else {
-                    Pass { shares: std::mem::take(&mut self.shares), moves: true, run_at, ..Pass::default() }
-                };
-                if is_even {
+                if self.finish(now) {
                     return true;
                 }
                 continue;
             };
+
             let key = self.next_key.as_ref().unwrap_or(&range.start_key);
             let (slots, next) = control.cluster.index.page_from(key);
             looked_at += slots.len().max(1);
@@ -179,6 +168,7 @@ impl Pass {
                 if !range.holds(&view.meta) || self.moves && is_kept() {
                     continue;
                 }
+
                 if !self.moves {
                     let placed = places(control, &view, slot);
                     self.count(&control.cluster, target.spread, &placed, 1);
@@ -198,11 +188,31 @@ impl Pass {
                     }
                 }
             }
+
             let is_inside = |next: &Bytes| range.end_key.is_empty() || *next < range.end_key;
             self.next_key = next.filter(is_inside);
             self.nth += usize::from(self.next_key.is_none());
         }
         false
+    }
+
+    /// Goes on from counting to moving, or from moving to a pause before the next pass. Returns true if the
+    /// pass has found the Regions spread evenly.
+    fn finish(&mut self, now: Time) -> bool {
+        let is_even = self.moves && !self.has_found;
+        let pause_ms = match (self.moves, self.has_found) {
+            (false, _) => 0,
+            (true, false) => IDLE_MS,
+            (true, true) => AGAIN_MS,
+        };
+
+        let run_at = now.after_ms(pause_ms);
+        *self = if self.moves {
+            Pass { run_at, ..Pass::default() }
+        } else {
+            Pass { shares: std::mem::take(&mut self.shares), moves: true, run_at, ..Pass::default() }
+        };
+        is_even
     }
 
     /// Moves replicas and the leadership of a Region to stores that have fewer of its range.

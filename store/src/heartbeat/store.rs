@@ -57,9 +57,17 @@ fn directory_bytes(directory: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Number of snapshots in transit: (sent by leaders on this store, being installed on this store).
-fn snapshots(core: &StoreCore) -> (u32, u32) {
-    let (mut sending, mut applying) = (0, 0);
+/// Numbers of snapshots in transit.
+struct Snapshots {
+    /// Sent by leaders on this store.
+    sending: u32,
+    /// Being installed on this store.
+    applying: u32,
+}
+
+fn snapshots(core: &StoreCore) -> Snapshots {
+    let mut sending = 0;
+    let mut applying = 0;
     for peer in core.regions.all() {
         applying += u32::from(peer.stage_now() == Stage::Applying);
         let sent = core.handle().and_then(|handle| {
@@ -69,7 +77,7 @@ fn snapshots(core: &StoreCore) -> (u32, u32) {
         });
         sending += u32::try_from(sent.unwrap_or(0)).unwrap_or(u32::MAX);
     }
-    (sending, applying)
+    Snapshots { sending, applying }
 }
 
 /// The reads of Regions since the last call, the most bytes first. PD finds hot Regions among them.
@@ -89,6 +97,38 @@ fn reads_of_regions(core: &StoreCore) -> Vec<PeerStat> {
     all
 }
 
+/// The content of a heartbeat. This resets the counters of traffic, so that each interval is reported once.
+fn collect_stats(
+    core: &StoreCore,
+    usage: Usage,
+    start_time: u64,
+    interval: TimeInterval,
+    network_scores: &impl Fn() -> Vec<(u64, u64)>,
+) -> StoreStats {
+    let flow = core.flow.take();
+    let snapshots = snapshots(core);
+    StoreStats {
+        store_id: core.id.0,
+        capacity: usage.capacity,
+        available: usage.available,
+        used_size: usage.used,
+        region_count: u32::try_from(core.regions.len()).unwrap_or(u32::MAX),
+        sending_snap_count: snapshots.sending,
+        applying_snap_count: snapshots.applying,
+        // PD moves no leaders or replicas to a busy store.
+        is_busy: core.handle().is_some_and(raft_core::Handle::is_stalled),
+        start_time: u32::try_from(start_time).unwrap_or(u32::MAX),
+        bytes_written: flow.bytes_written,
+        keys_written: flow.keys_written,
+        bytes_read: flow.bytes_read,
+        keys_read: flow.keys_read,
+        network_slow_scores: network_scores().into_iter().collect(),
+        peer_stats: reads_of_regions(core),
+        interval: Some(interval),
+        ..StoreStats::default()
+    }
+}
+
 /// Sends heartbeats until dropped, or until PD responds that the store is a tombstone. Then it cancels
 /// `removed`.
 pub async fn run(
@@ -102,6 +142,7 @@ pub async fn run(
     let mut since = start_time;
     let mut version = String::new();
     let mut recovery = RecoveryTask::default();
+
     let mut ticks = tokio::time::interval(core.tuning.store_heartbeat);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -115,30 +156,12 @@ pub async fn run(
             }
             Err(_) => return,
         };
+
         let now = unix_seconds();
-        let flow = core.flow.take();
-        let (sending, applying) = snapshots(&core);
-        let stats = StoreStats {
-            store_id: core.id.0,
-            capacity: usage.capacity,
-            available: usage.available,
-            used_size: usage.used,
-            region_count: u32::try_from(core.regions.len()).unwrap_or(u32::MAX),
-            sending_snap_count: sending,
-            applying_snap_count: applying,
-            // PD moves no leaders or replicas to a busy store.
-            is_busy: core.handle().is_some_and(raft_core::Handle::is_stalled),
-            start_time: u32::try_from(start_time).unwrap_or(u32::MAX),
-            bytes_written: flow.bytes_written,
-            keys_written: flow.keys_written,
-            bytes_read: flow.bytes_read,
-            keys_read: flow.keys_read,
-            network_slow_scores: network_scores().into_iter().collect(),
-            peer_stats: reads_of_regions(&core),
-            interval: Some(TimeInterval { start_timestamp: since, end_timestamp: now }),
-            ..StoreStats::default()
-        };
+        let interval = TimeInterval { start_timestamp: since, end_timestamp: now };
+        let stats = collect_stats(&core, usage, start_time, interval, &network_scores);
         since = now;
+
         match pd.store_heartbeat(stats).await {
             Ok(response) => {
                 if response.cluster_version != version {

@@ -29,6 +29,7 @@ pub async fn carry_out(service: &RawService, request: Request) -> Response {
             }
         };
     }
+
     let reply = match request.cmd {
         Some(Command::RawGet(ask)) => Reply::RawGet(served!(raw_get, ask, RawGetResponse)),
         Some(Command::RawBatchGet(ask)) => {
@@ -43,12 +44,15 @@ pub async fn carry_out(service: &RawService, request: Request) -> Response {
             Reply::RawBatchDelete(served!(raw_batch_delete, ask, RawBatchDeleteResponse))
         }
         Some(Command::RawScan(ask)) => Reply::RawScan(served!(raw_scan, ask, RawScanResponse)),
+        Some(Command::ScanLock(ask)) => Reply::ScanLock(served!(kv_scan_lock, ask, ScanLockResponse)),
         Some(Command::Empty(ask)) => {
             if ask.delay_time >= MIN_DELAY_MS {
                 tokio::time::sleep(Duration::from_millis(ask.delay_time)).await;
             }
             Reply::Empty(BatchCommandsEmptyResponse { test_id: ask.test_id })
         }
+
+        // Transactions are not supported, and these responses have key errors to say so.
         Some(Command::Get(_)) => Reply::Get(kv::GetResponse { error: Some(abort("Get")) }),
         Some(Command::Scan(_)) => Reply::Scan(kv::ScanResponse { error: Some(abort("Scan")) }),
         Some(Command::Commit(_)) => Reply::Commit(kv::CommitResponse { error: Some(abort("Commit")) }),
@@ -59,7 +63,6 @@ pub async fn carry_out(service: &RawService, request: Request) -> Response {
         Some(Command::BatchRollback(_)) => {
             Reply::BatchRollback(kv::BatchRollbackResponse { error: Some(abort("BatchRollback")) })
         }
-        Some(Command::ScanLock(ask)) => Reply::ScanLock(served!(kv_scan_lock, ask, ScanLockResponse)),
         Some(Command::ResolveLock(_)) => {
             Reply::ResolveLock(kv::ResolveLockResponse { error: Some(abort("ResolveLock")) })
         }
@@ -90,6 +93,8 @@ pub async fn carry_out(service: &RawService, request: Request) -> Response {
             })
         }
         Some(Command::Flush(_)) => Reply::Flush(kv::FlushResponse { errors: vec![abort("Flush")] }),
+
+        // The other unsupported commands get a text or a Region error.
         Some(Command::Import(_)) => Reply::Import(kv::ImportResponse { error: not_served("Import") }),
         Some(Command::DeleteRange(_)) => {
             Reply::DeleteRange(kv::DeleteRangeResponse { error: not_served("DeleteRange") })
@@ -117,6 +122,7 @@ pub async fn carry_out(service: &RawService, request: Request) -> Response {
         Some(Command::Coprocessor(_)) => {
             Reply::Coprocessor(coprocessor::Response { other_error: not_served("Coprocessor") })
         }
+
         // The client does not wait for an effect, and this store has no transactions that need the
         // information.
         Some(Command::BroadcastTxnStatus(_)) => Reply::BroadcastTxnStatus(kv::BroadcastTxnStatusResponse {}),

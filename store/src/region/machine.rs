@@ -21,7 +21,7 @@ use tracing::{error, info};
 use super::command::{
     self, Command, CommitMerge, Mutation, PeerChange, PrepareMerge, RefuseMerge, RollbackMerge, Split, Write,
 };
-use super::snapshot::{Header, MergeInfo, read, writer};
+use super::snapshot::{Header, MergeInfo, SnapshotSummary, read, writer};
 use super::state::{RegionState, StateStage, conf_state, same_conf_state};
 use super::{
     EpochCheck, Peer, Recorder, Scope, Stage, apply_changes, apply_merge, apply_split, epoch_of, leave_joint,
@@ -443,18 +443,22 @@ impl StateMachine for RegionMachine {
         if *stage == Stage::Dying {
             return Ok(());
         }
+
         let header = Header::read(file)?;
         if *stage == Stage::Merging && header.version == epoch_of(&peer.region()).version {
             // Nothing writes to a Region while it merges, so the data here is complete. It must stay so,
             // because the target may take it over at any moment.
-            (self.state.index, self.state.term) = (mark.index, mark.term);
+            self.state.index = mark.index;
+            self.state.term = mark.term;
             return self.core.states.put_synced(&self.state);
         }
+
         let MergeInfo { target, absorbed } = header.merges.clone().unwrap_or_default();
         // The snapshot may stand for the log entry with which this Region took over a neighbour. As with that
         // entry, the records of both peers change together.
         let mut batch = Batch::default();
         let merged = self.core.end_merged(RegionId(absorbed), peer.region_id(), &mut batch)?;
+
         // The peer has held all other keys since before Raft accepted the snapshot (`inbound::hold_range`).
         // Only a snapshot that an earlier version accepted can overlap with another peer here.
         let held = match self.core.regions.extend(peer.region_id(), &header.range()) {
@@ -470,6 +474,8 @@ impl StateMachine for RegionMachine {
                 return Ok(());
             }
         };
+
+        // The record must say that the data is incomplete before any of it changes.
         peer.set_stage(&mut stage, Stage::Applying);
         let engine = self.core.engine.clone();
         let (start, end) = keys::data_bounds(&held);
@@ -482,29 +488,11 @@ impl StateMachine for RegionMachine {
         if let Some(merged) = &merged {
             self.core.mark_for_removal(merged);
         }
+
         // Remove everything that the peer holds, and nothing else: its own old data, and data that earlier
         // peers left.
         clear(engine.as_ref(), &start, &end)?;
-        let mut bytes = 0;
-        let mut count = 0;
-        let summary = read(file, &header, |writes| {
-            for part in writes.chunks(MAX_BATCH_KEYS) {
-                let mut batch = Batch::default();
-                for write in part {
-                    let key = keys::data_key(&write.key);
-                    match &write.value {
-                        Some(value) => {
-                            bytes += write.size() as u64;
-                            count += 1;
-                            batch.put(key, value.clone());
-                        }
-                        None => batch.delete(key),
-                    }
-                }
-                engine.write(batch)?;
-            }
-            Ok(())
-        })?;
+        let LoadedSnapshot { summary, bytes, count } = load_snapshot(engine.as_ref(), file, &header)?;
         if (summary.index, summary.term) != (mark.index, mark.term)
             || !same_conf_state(&conf_state(&summary.region), &mark.conf_state)
         {
@@ -513,6 +501,7 @@ impl StateMachine for RegionMachine {
                 peer.region_id()
             )));
         }
+
         let (record_stage, next_stage) = match target {
             Some(_) => (StateStage::Merging, Stage::Merging),
             None => (StateStage::Normal, Stage::Normal),
@@ -527,12 +516,50 @@ impl StateMachine for RegionMachine {
             absorbed,
         };
         self.core.states.put_synced(&self.state)?;
+
         peer.size.count((peer.size.bytes(), peer.size.keys()), bytes, count);
         info!(store = %self.core.id, region = %peer.region_id(), index = mark.index, keys = count, "snapshot installed");
         self.core.installed(&peer, summary.region);
         peer.set_stage(&mut stage, next_stage);
         Ok(())
     }
+}
+
+/// A snapshot whose data is in the engine.
+struct LoadedSnapshot {
+    summary: SnapshotSummary,
+    /// The size and number of the pairs that were put.
+    bytes: u64,
+    count: u64,
+}
+
+/// Writes the data that follows the header of a snapshot to the engine, without a sync.
+fn load_snapshot(
+    engine: &dyn Engine,
+    file: &mut dyn io::Read,
+    header: &Header,
+) -> io::Result<LoadedSnapshot> {
+    let mut bytes = 0;
+    let mut count = 0;
+    let summary = read(file, header, |writes| {
+        for part in writes.chunks(MAX_BATCH_KEYS) {
+            let mut batch = Batch::default();
+            for write in part {
+                let key = keys::data_key(&write.key);
+                match &write.value {
+                    Some(value) => {
+                        bytes += write.size() as u64;
+                        count += 1;
+                        batch.put(key, value.clone());
+                    }
+                    None => batch.delete(key),
+                }
+            }
+            engine.write(batch)?;
+        }
+        Ok(())
+    })?;
+    Ok(LoadedSnapshot { summary, bytes, count })
 }
 
 /// Decodes the context of the membership change at `index`. `None` if the change has no context.

@@ -10,7 +10,7 @@ use tests::switch::Clients;
 use tokio::time::sleep;
 
 use super::ACTIONS;
-use super::group::{Group, Program};
+use super::group::{Group, Program, Stop};
 
 pub async fn run(seed: u64) -> Result<String> {
     let (mut random, mut group) = (StdRng::seed_from_u64(seed), Group::start(3).await?);
@@ -21,19 +21,23 @@ pub async fn run(seed: u64) -> Result<String> {
 }
 
 async fn move_carelessly(group: &mut Group, random: &mut StdRng) -> Result<String> {
-    let (urls, members) = (group.all_urls(), group.len());
-    let (clients, url) = (Clients::start(&urls, group.cluster_id).await?, &urls[members]);
+    let urls = group.all_urls();
+    let members = group.len();
+    let clients = Clients::start(&urls, group.cluster_id).await?;
+    let url = &urls[members];
+
     group.run_newcomer(0, false).await?;
     let mut new = group.start_at_spare_urls("new", "new", &format!("--adopt {}", urls[0]))?;
     let ready = format!("{url}/readyz");
     eventually("the new member", TIMEOUT, async || http::get(&ready).await).await?;
 
     for _ in 0..ACTIONS / 2 {
-        let (one, kills) = (random.random_range(0..members), random.random_bool(0.5));
+        let one = random.random_range(0..members);
+        let how = if random.random_bool(0.5) { Stop::Kill } else { Stop::Graceful };
         match random.random_range(0..5) {
-            0 => group.stop(&[one], kills)?,
-            1 => group.restart(&[one], Program::TikvPd, kills).await?,
-            2 => group.restart(&[one], Program::Ours, kills).await?,
+            0 => group.stop(&[one], how)?,
+            1 => group.restart(&[one], Program::TikvPd, how).await?,
+            2 => group.restart(&[one], Program::Ours, how).await?,
             3 => group.ctl(&format!("adopt --allow {}", urls[one])).map(drop)?,
             _ => {
                 group.note("restart the new member");
@@ -45,7 +49,7 @@ async fn move_carelessly(group: &mut Group, random: &mut StdRng) -> Result<Strin
     }
 
     group.note("the operator now follows the advice");
-    group.stop(&(0..members).collect::<Vec<_>>(), true)?;
+    group.stop(&(0..members).collect::<Vec<_>>(), Stop::Kill)?;
     eventually("the end of the switch", TIMEOUT, async || {
         let status = binaries::printed(&binaries::run_pd_ctl(&["-u", url, "status", "--all"])?);
         if status.contains("adopt --accept-loss") && status.contains("loses nothing") {

@@ -7,7 +7,7 @@ use testkit::cluster::{binaries, http};
 use tests::switch::Clients;
 use tokio::time::{sleep, timeout};
 
-use super::group::{Group, Program};
+use super::group::{Group, Program, Stop};
 
 const DEADLINE: Duration = Duration::from_secs(240);
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
@@ -33,35 +33,42 @@ enum Action {
 /// The wiped member stays down.
 pub async fn follow(group: &mut Group, clients: &Clients) -> Result<End> {
     let members: Vec<usize> = (0..group.len()).filter(|index| group.wiped != Some(*index)).collect();
-    group.stop(&Vec::from_iter(group.wiped), true)?;
-    let (began, mut acted, mut lost_keys, mut read) = (Instant::now(), Instant::now(), false, String::new());
+    group.stop(&Vec::from_iter(group.wiped), Stop::Kill)?;
+
+    let began = Instant::now();
+    let mut acted = Instant::now();
+    let mut lost_keys = false;
+    let mut read = String::new();
     // The members that have said that they have never served.
     let mut unused = Vec::new();
     while began.elapsed() < DEADLINE && (lost_keys || !clients.has_faults()) {
         let before = clients.counts();
         sleep(ROUND_PAUSE).await;
-        let (now, program) = (clients.counts(), group.program(members[0]));
+        let now = clients.counts();
+        let program = group.program(members[0]);
         let is_whole = members.iter().all(|index| group.runs(*index) && group.program(*index) == program);
         if is_whole
             && now[0] > before[0]
             && now[1] > before[1]
-            && !group.output().1
+            && !group.command_runs()
             && acted.elapsed() > 2 * ROUND_PAUSE
         {
             let text = if program == Program::Ours { "our group serves" } else { "tikv/pd serves" };
             return Ok(End { text, url: Some(group.url(members[0])), lost_keys });
         }
+
         let has_waited = acted.elapsed() >= PATIENCE;
         let mut action =
             of_command(group, &members, &unused, &mut read).or_else(|| of_exits(group, &members));
         if action.is_none() {
             action = of_members(group, &members, &mut unused, has_waited).await?;
         }
+
         // tikv/pd does not say why it has no leader. For that, the guide has one command.
-        let is_busy = group.output().1 && acted.elapsed() < 4 * PATIENCE;
+        let is_busy = group.command_runs() && acted.elapsed() < 4 * PATIENCE;
         let abandon = || Action::Run(format!("adopt --abandon {}", urls(group, &members)));
         match action.or_else(|| (acted.elapsed() >= 2 * PATIENCE && !is_busy).then(abandon)) {
-            Some(Action::Start(members, program)) => group.restart(&members, program, false).await?,
+            Some(Action::Start(members, program)) => group.restart(&members, program, Stop::Graceful).await?,
             Some(Action::Run(line)) => {
                 lost_keys |= line.ends_with("adopt --accept-loss") && !clients.has_faults();
                 group.ctl(&line)?;
@@ -79,7 +86,7 @@ pub async fn follow(group: &mut Group, clients: &Clients) -> Result<End> {
 
 /// What the last command asks for. `read` is its output that was already acted on.
 fn of_command(group: &mut Group, members: &[usize], unused: &[usize], read: &mut String) -> Option<Action> {
-    let (output, _) = group.output();
+    let output = group.output().text;
     let output = output.get(std::mem::replace(read, output.clone()).len()..)?.to_owned();
     let running_ours =
         || members.iter().copied().filter(|index| group.program(*index) == Program::Ours).collect::<Vec<_>>();
@@ -106,7 +113,7 @@ fn of_command(group: &mut Group, members: &[usize], unused: &[usize], read: &mut
 fn of_exits(group: &mut Group, members: &[usize]) -> Option<Action> {
     let stopped: Vec<usize> = members.iter().copied().filter(|index| !group.runs(*index)).collect();
     let index = *stopped.get(rand::random_range(0..stopped.len().max(1)))?;
-    let words = group.last_words(index).unwrap_or_default();
+    let words = group.log_before_exit(index).unwrap_or_default();
     let words = words
         .lines()
         .rfind(|line| line.contains("FATAL") || line.starts_with("pd-server: "))
@@ -154,16 +161,20 @@ async fn of_members(
                 .map(|line| (index, line.to_owned())),
         );
     }
+
     unused.retain(|index| !ours.contains(index));
     unused.extend(
         said.iter().filter(|(_, line)| line.contains("this member has never served")).map(|(index, _)| index),
     );
-    let (is_busy, all) = (group.output().1, urls(group, members));
+
+    let is_busy = group.command_runs();
+    let all = urls(group, members);
     let others = |line: &str| -> Vec<usize> {
         named(group, line).into_iter().filter(|it| members.contains(it) && !ours.contains(it)).collect()
     };
     let find = |text: &str| said.iter().find_map(|(index, line)| Some((*index, line.split_once(text)?.1)));
     let names_wiped = |line: &str| named(group, line).iter().any(|it| group.wiped == Some(*it));
+
     let action = if let Some((index, _)) = find("start tikv/pd in its place") {
         Action::Start(vec![index], Program::TikvPd)
     } else if let Some((_, target)) = find("next: pd-ctl hand-back ").filter(|_| !is_busy) {

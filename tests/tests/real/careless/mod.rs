@@ -20,7 +20,7 @@ use tests::switch::Clients;
 use tokio::time::sleep;
 
 use self::advice::End;
-use self::group::{Group, Program};
+use self::group::{Group, Program, Stop};
 
 const ACTIONS: usize = 16;
 
@@ -88,27 +88,32 @@ async fn run(seed: u64) -> Result<String> {
 }
 
 async fn act(group: &mut Group, random: &mut StdRng) -> Result<()> {
-    let (one, all) = (random.random_range(0..group.len()), group.all_urls()[..group.len()].join(","));
+    let one = random.random_range(0..group.len());
+    let all = group.all_urls()[..group.len()].join(",");
     let some: Vec<usize> =
         (0..group.len()).filter(|index| *index == one || random.random_bool(0.5)).collect();
-    let (url, kills) = (group.url(one), random.random_bool(0.5));
+    let url = group.url(one);
+    // Chooses between the two variants of an action.
+    let coin = random.random_bool(0.5);
+    let how = if coin { Stop::Kill } else { Stop::Graceful };
     let program = if random.random_bool(0.6) { Program::Ours } else { Program::TikvPd };
+
     match random.random_range(0..100) {
         // Without steps from the manual, a switch would rarely get far.
         0..36 => group.next_step_of_the_manual().await,
-        36..48 => group.restart(&[one], program, kills).await,
+        36..48 => group.restart(&[one], program, how).await,
         // The manual's first step replaces this member, and the operator undoes that like an upgrade.
-        48..52 => group.restart(&[0], Program::TikvPd, kills).await,
-        52..64 => group.restart(&some, program, kills).await,
-        64..70 => group.stop(&some, kills),
+        48..52 => group.restart(&[0], Program::TikvPd, how).await,
+        52..64 => group.restart(&some, program, how).await,
+        64..70 => group.stop(&some, how),
         70..75 => group.start_stopped().await,
-        75..78 => group.run_newcomer(one, kills).await,
+        75..78 => group.run_newcomer(one, coin).await,
         78..81 => group.ctl(&format!("adopt --allow {url}")).map(drop),
         81..86 => group.ctl(&format!("-u {all} hand-back --in-place")).map(drop),
         86..88 => group.ctl(&format!("-u {all} hand-back {url}")).map(drop),
         88..92 => group.ctl(&format!("adopt --abandon {all}")).map(drop),
         92..94 => group.ctl(&format!("adopt --abandon {url} --accept-loss")).map(drop),
-        94..98 => group.run_copy(one, kills).await,
+        94..98 => group.run_copy(one, coin).await,
         _ => group.wipe(one),
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use proto::keyspacepb::keyspace_client::KeyspaceClient;
 use proto::pdpb::pd_client::PdClient;
 use tls::Tls;
 use tonic::service::interceptor::InterceptedService;
@@ -12,7 +13,9 @@ use tonic::transport::Channel;
 use crate::endpoint::Address;
 use crate::{Credentials, Options};
 
-pub(crate) type Stub = PdClient<InterceptedService<Channel, Credentials>>;
+/// A channel that adds the credentials to each call. All of a member's gRPC services share it.
+pub(crate) type Connection = InterceptedService<Channel, Credentials>;
+pub(crate) type Stub = PdClient<Connection>;
 
 /// Interval between pings on a connection without traffic. PD's servers permit no shorter interval than 5 s.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -43,11 +46,14 @@ impl Channels {
     }
 
     /// The connection to `address`. It is opened at its first use.
-    pub fn stub(&self, address: &Address) -> Stub {
+    pub fn connection(&self, address: &Address) -> Connection {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let channel = open.entry(address.clone()).or_insert_with(|| self.dial(address)).clone();
-        PdClient::with_interceptor(channel, self.credentials.clone())
-            .max_decoding_message_size(RESPONSE_BYTES_MAX)
+        InterceptedService::new(channel, self.credentials.clone())
+    }
+
+    pub fn stub(&self, address: &Address) -> Stub {
+        pd_stub(self.connection(address))
     }
 
     /// Forgets the connection, so that the next use opens a new one. The connection to a stopped process
@@ -73,4 +79,12 @@ impl Channels {
             .keep_alive_while_idle(true);
         self.tls.lazy_channel(&endpoint)
     }
+}
+
+pub(crate) fn pd_stub(connection: Connection) -> Stub {
+    PdClient::new(connection).max_decoding_message_size(RESPONSE_BYTES_MAX)
+}
+
+pub(crate) fn keyspace_stub(connection: Connection) -> KeyspaceClient<Connection> {
+    KeyspaceClient::new(connection).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }

@@ -7,7 +7,7 @@ use proto::pdpb::{self, GetMembersResponse};
 use tls::Tls;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::channel::Stub;
+use crate::channel::{Connection, Stub, pd_stub};
 use crate::discovery::{ADDRESSES_MAX, Discovery};
 use crate::endpoint::Address;
 use crate::header::{self, ResponseWithHeader};
@@ -167,13 +167,29 @@ impl Client {
         header::request_header(self.cluster_id())
     }
 
-    /// Sends a unary call to the current leader, until it is served, refused for good, or the deadline has
-    /// passed.
-    pub(crate) async fn call<Q, T, F>(
+    /// Sends a unary call of PD's main gRPC service, like [`Client::call_service`].
+    pub(crate) fn call<Q, T, F>(
         &self,
         call: &'static str,
         request: Q,
         send: impl Fn(Stub, Q) -> F,
+    ) -> impl Future<Output = Result<T>>
+    where
+        Q: Clone,
+        T: ResponseWithHeader,
+        F: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>>,
+    {
+        self.call_service(call, pd_stub, request, send)
+    }
+
+    /// Sends a unary call to the current leader, until it is served, refused for good, or the deadline has
+    /// passed.
+    pub(crate) async fn call_service<S, Q, T, F>(
+        &self,
+        call: &'static str,
+        new_stub: impl Fn(Connection) -> S,
+        request: Q,
+        send: impl Fn(S, Q) -> F,
     ) -> Result<T>
     where
         Q: Clone,
@@ -194,7 +210,7 @@ impl Client {
                     }
                 };
                 let name = &lead.leader.name;
-                let sent = send(self.discovery.stub(&lead), request.clone());
+                let sent = send(new_stub(self.discovery.connection(&lead)), request.clone());
                 let outcome = tokio::select! {
                     sent = timeout(limit, sent) => match sent {
                         Ok(Ok(response)) => {

@@ -11,7 +11,7 @@ use tls::Tls;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::channel::{Channels, Stub};
+use crate::channel::{Channels, Connection, Stub};
 use crate::endpoint::Address;
 use crate::header;
 use crate::retry::{AttemptFailure, Backoff, likely_cause};
@@ -106,6 +106,10 @@ impl Discovery {
     /// The last known leader.
     pub fn leader(&self) -> Option<Arc<Leader>> {
         self.leader.borrow().clone()
+    }
+
+    pub fn connection(&self, lead: &KnownLeader) -> Connection {
+        self.channels.connection(&lead.address)
     }
 
     pub fn stub(&self, lead: &KnownLeader) -> Stub {

@@ -1,10 +1,12 @@
 //! The headers of requests and responses. The header of every response is checked.
 
+use proto::keyspacepb::LoadKeyspaceResponse;
 use proto::pdpb::{
     AllocIdResponse, AskBatchSplitResponse, BootstrapResponse, ErrorType, GetAllKeyspacesGcStatesResponse,
-    GetAllStoresResponse, GetGcStateResponse, GetRegionResponse, GetStoreResponse, IsBootstrappedResponse,
-    PutStoreResponse, ReportBatchSplitResponse, ReportBucketsResponse, RequestHeader, ResponseHeader,
-    ScanRegionsResponse, StoreHeartbeatResponse,
+    GetAllStoresResponse, GetGcSafePointResponse, GetGcStateResponse, GetRegionResponse, GetStoreResponse,
+    IsBootstrappedResponse, PutStoreResponse, ReportBatchSplitResponse, ReportBucketsResponse, RequestHeader,
+    ResponseHeader, ScanRegionsResponse, StoreHeartbeatResponse, UpdateGcSafePointResponse,
+    UpdateServiceGcSafePointResponse,
 };
 
 use crate::Error;
@@ -67,15 +69,19 @@ responses!(
     BootstrapResponse,
     GetAllKeyspacesGcStatesResponse,
     GetAllStoresResponse,
+    GetGcSafePointResponse,
     GetGcStateResponse,
     GetRegionResponse,
     GetStoreResponse,
     IsBootstrappedResponse,
+    LoadKeyspaceResponse,
     PutStoreResponse,
     ReportBatchSplitResponse,
     ReportBucketsResponse,
     ScanRegionsResponse,
     StoreHeartbeatResponse,
+    UpdateGcSafePointResponse,
+    UpdateServiceGcSafePointResponse,
 );
 
 #[cfg(test)]

@@ -1,13 +1,4 @@
-//! An async client for the placement driver (PD) of a TiKV cluster.
-//!
-//! Give [`Client::connect`] the address of any member, and the client finds the leader and follows it across
-//! failovers. Applications use it to get timestamps and IDs and to look up Regions, as
-//! `examples/quick_start.rs` shows. Stores also use it to register, send heartbeats and split Regions.
-//!
-//! A [`Client`] is cheap to clone, and concurrent requests for timestamps are batched on one stream. A failed
-//! call is retried with backoff until its deadline. Each attempt has its own timeout ([`Options`]), so a
-//! leader that hangs delays a call only briefly.
-
+#![doc = include_str!("../README.md")]
 #![warn(missing_docs)]
 
 mod channel;
@@ -21,6 +12,7 @@ pub mod fuzz;
 mod gc;
 mod header;
 mod heartbeat;
+mod keyspace;
 mod lookup;
 pub mod old_group;
 mod options;
@@ -33,7 +25,15 @@ pub use credentials::Credentials;
 pub use discovery::Leader;
 pub use error::{Error, Result};
 pub use heartbeat::{HeartbeatEvent, HeartbeatEvents, HeartbeatSender, NotSent};
+pub use keyspace::Keyspace;
 pub use lookup::Route;
 pub use options::Options;
-pub use tls::{Settings as TlsSettings, SettingsError as TlsError, Tls};
 pub use tso::{Timestamp, TimestampRange};
+
+// The types of other crates that appear in the API, or in the fields of its messages.
+pub use bytes::Bytes;
+pub use proto::{
+    apipb, encryptionpb, eraftpb, keyspacepb, metapb, mvccpb, pdpb, raft_serverpb, replication_modepb,
+};
+pub use tls::{Settings as TlsSettings, SettingsError as TlsError, Tls, TlsFile};
+pub use {serde_json, tonic};

@@ -5,6 +5,7 @@ mod adopt;
 mod backups;
 mod bad_days;
 mod bad_starts;
+mod client_library;
 mod deployment_tools;
 mod encryption;
 mod full_disk;

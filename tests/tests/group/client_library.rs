@@ -27,7 +27,10 @@ async fn the_client_moves_safe_points_and_loads_keyspaces() -> Result<()> {
     assert_eq!(client.get_gc_safe_point().await?, new);
 
     assert_eq!(client.load_keyspace("orders").await?, None);
-    let url = format!("{}/pd/api/v2/keyspaces", cluster.endpoints()[0]);
+    let api = format!("{}/pd/api", cluster.endpoints()[0]);
+    let no_wait = json!({"keyspace.wait-region-split": false}).to_string();
+    http::expect("POST", &format!("{api}/v1/config"), &no_wait, 200, "").await?;
+    let url = format!("{api}/v2/keyspaces");
     let request = json!({"name": "orders", "config": {"owner": "shop"}}).to_string();
     http::expect("POST", &url, &request, 200, "orders").await?;
     let created: Value = http::get_json(&format!("{url}/orders")).await?;

@@ -14,8 +14,10 @@ use tonic::Code;
 use super::{CLUSTER_ID, ENCRYPTION_KEYS, Holder, Kind, OldGroup, delete, put, refused, unchanged};
 use crate::Result;
 
-/// Most operations and bytes of one transaction. etcd's defaults allow 128 and 1.5 MiB.
-const PART_MAX: (usize, usize) = (100, 1 << 20);
+/// Most operations of one transaction. etcd's default allows 128.
+const PART_CHANGES_MAX: usize = 100;
+/// Most bytes of one transaction. etcd's default allows 1.5 MiB.
+const PART_BYTES_MAX: usize = 1 << 20;
 /// Paths of the records that only pd-rs has, below the root of the cluster.
 const NOT_FOR_TIKV_PD: [&str; 7] =
     ["config/record", "health/", "lease/", "member_name/", "removed_member/", "staged/", "users"];
@@ -88,65 +90,77 @@ impl OldGroup {
         revision: u64,
         keeps_etcd: bool,
     ) -> Result<usize> {
-        let is_handed_back = |key: &Bytes, lease| {
-            let record = KeyValue { key: key.clone(), lease, ..KeyValue::default() };
-            let is_of_pd = key.starts_with(b"/pd/") || key.starts_with(b"resource_group/");
-            // A tikv/pd needs its own data keys for its files, and may lack the master key for any others.
-            key != CLUSTER_ID
-                && key != ENCRYPTION_KEYS
-                && Kind::of(self.cluster_id, &record).left_out.is_none()
-                && (is_of_pd || !keeps_etcd)
-        };
         let failed = |text: &str| refused(&self.address, "Txn", Code::FailedPrecondition, text);
         let is_unfenced = "it is not fenced, so it may be serving";
+
         // A record that is too large for the new group was never there, so it stays.
-        let (present, _) = self.records_that_fit().await?;
+        let (mut present, _) = self.records_that_fit().await?;
         let is_fence = |record: &&KeyValue| record.key == self.leader_key() && record.lease == 0;
         let fence = present.iter().find(is_fence).ok_or_else(|| failed(is_unfenced))?.mod_revision;
-        for bound in ["alloc_id", "timestamp"].map(|path| Bytes::from(self.under(path))) {
-            let known =
-                present.iter().find(|record| record.key == bound).and_then(|record| number(&record.value));
-            if known > records.get(&bound).and_then(|value| number(value)) {
-                return Err(failed(
-                    "it has given out later IDs or timestamps than these records allow, so they are outdated",
-                ));
-            }
+        if self.has_later_bounds(&present, &records) {
+            return Err(failed(
+                "it has given out later IDs or timestamps than these records allow, so they are outdated",
+            ));
         }
-        records.retain(|key, _| is_handed_back(key, 0) && is_for_tikv_pd(self.cluster_id, key));
-        // Each change has the condition that its key is still as it was read.
-        let (mut changes, mut revisions) = (Vec::new(), BTreeMap::new());
-        for known in present.into_iter().filter(|record| is_handed_back(&record.key, record.lease)) {
-            match records.get(&known.key) {
-                Some(value) if *value == known.value => drop(records.remove(&known.key)),
-                Some(_) => drop(revisions.insert(known.key, known.mod_revision)),
-                None => changes.push((unchanged(known.key.clone(), known.mod_revision), delete(known.key))),
-            }
-        }
-        let read_at = |key: &Bytes| revisions.get(key).copied().unwrap_or(0);
-        changes.extend(
-            records.into_iter().map(|(key, value)| (unchanged(key.clone(), read_at(&key)), put(key, value))),
-        );
+
+        present.retain(|record| self.is_handed_back(&record.key, record.lease, keeps_etcd));
+        records
+            .retain(|key, _| self.is_handed_back(key, 0, keeps_etcd) && is_for_tikv_pd(self.cluster_id, key));
+        let changes = changes_between(present, records);
         let changed = changes.len();
-        let is_fenced = || unchanged(self.leader_key(), fence);
+
+        let is_fenced = unchanged(self.leader_key(), fence);
         self.alarm(AlarmAction::Deactivate).await?;
-        for part in in_parts(changes) {
-            let (conditions, writes): (Vec<_>, Vec<_>) = part.iter().cloned().unzip();
-            if !self.txn(conditions.into_iter().chain([is_fenced()]), writes).await? {
-                // A client has written one of these keys meanwhile, and its write is the newer one.
-                for (condition, write) in part {
-                    self.txn([condition, is_fenced()], vec![write]).await?;
-                }
-            }
-        }
+        self.write_changes(changes, &is_fenced).await?;
+
         let last = vec![
             put(self.under(RETURNED), revision.to_string()),
             delete(self.permit_key()),
             delete(self.leader_key()),
         ];
-        if !self.txn([is_fenced()], last).await? {
+        if !self.txn([is_fenced], last).await? {
             return Err(failed(is_unfenced));
         }
         Ok(changed)
+    }
+
+    /// Whether the `present` records have a higher bound for IDs or timestamps than the `wanted` ones.
+    fn has_later_bounds(&self, present: &[KeyValue], wanted: &BTreeMap<Bytes, Bytes>) -> bool {
+        ["alloc_id", "timestamp"].into_iter().any(|path| {
+            let key = Bytes::from(self.under(path));
+            let known =
+                present.iter().find(|record| record.key == key).and_then(|record| number(&record.value));
+            known > wanted.get(&key).and_then(|value| number(value))
+        })
+    }
+
+    /// Whether a hand-back replaces the record with this key and lease.
+    fn is_handed_back(&self, key: &Bytes, lease: i64, keeps_etcd: bool) -> bool {
+        let record = KeyValue { key: key.clone(), lease, ..KeyValue::default() };
+        let is_of_pd = key.starts_with(b"/pd/") || key.starts_with(b"resource_group/");
+        // A tikv/pd needs its own data keys for its files, and may lack the master key for any others.
+        key != CLUSTER_ID
+            && key != ENCRYPTION_KEYS
+            && Kind::of(self.cluster_id, &record).left_out.is_none()
+            && (is_of_pd || !keeps_etcd)
+    }
+
+    /// Writes each change whose condition holds, as long as `is_fenced` holds too.
+    async fn write_changes(&self, changes: Vec<Change>, is_fenced: &Compare) -> Result<()> {
+        for part in in_parts(changes) {
+            let mut conditions: Vec<Compare> = part.iter().map(|change| change.condition.clone()).collect();
+            conditions.push(is_fenced.clone());
+            let writes = part.iter().map(|change| change.write.clone()).collect();
+            if self.txn(conditions, writes).await? {
+                continue;
+            }
+
+            // A client has written one of these keys meanwhile, and its write is the newer one.
+            for Change { condition, write } in part {
+                self.txn([condition, is_fenced.clone()], vec![write]).await?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -162,13 +176,42 @@ pub(super) fn number(value: &[u8]) -> Option<u64> {
     value.try_into().ok().map(u64::from_be_bytes)
 }
 
-fn in_parts(changes: Vec<(Compare, RequestOp)>) -> Vec<Vec<(Compare, RequestOp)>> {
-    let (mut parts, mut bytes) = (Vec::<Vec<_>>::new(), 0);
+/// A write, with the condition that its key is still as it was read.
+struct Change {
+    condition: Compare,
+    write: RequestOp,
+}
+
+/// The changes that turn the `present` records into the `wanted` ones.
+fn changes_between(present: Vec<KeyValue>, mut wanted: BTreeMap<Bytes, Bytes>) -> Vec<Change> {
+    let mut changes = Vec::new();
+    let mut revisions = BTreeMap::new();
+    for known in present {
+        match wanted.get(&known.key) {
+            Some(value) if *value == known.value => drop(wanted.remove(&known.key)),
+            Some(_) => drop(revisions.insert(known.key, known.mod_revision)),
+            None => {
+                let condition = unchanged(known.key.clone(), known.mod_revision);
+                changes.push(Change { condition, write: delete(known.key) });
+            }
+        }
+    }
+
+    for (key, value) in wanted {
+        let read_at = revisions.get(&key).copied().unwrap_or(0);
+        changes.push(Change { condition: unchanged(key.clone(), read_at), write: put(key, value) });
+    }
+    changes
+}
+
+fn in_parts(changes: Vec<Change>) -> Vec<Vec<Change>> {
+    let mut parts: Vec<Vec<Change>> = Vec::new();
+    let mut bytes = 0;
     for change in changes {
-        let size = change.0.encoded_len() + change.1.encoded_len();
+        let size = change.condition.encoded_len() + change.write.encoded_len();
         bytes += size;
         match parts.last_mut() {
-            Some(part) if part.len() < PART_MAX.0 && bytes <= PART_MAX.1 => part.push(change),
+            Some(part) if part.len() < PART_CHANGES_MAX && bytes <= PART_BYTES_MAX => part.push(change),
             Some(_) | None => {
                 bytes = size;
                 parts.push(vec![change]);

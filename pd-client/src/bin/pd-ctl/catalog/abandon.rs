@@ -15,7 +15,9 @@ use pd_client::old_group::{Holder, OldGroup, members_at};
 use proto::pdpb::Member;
 use tokio::time::timeout;
 
-use super::hand_back::{self, FILE, LEFTOVER, has_leader, skip_ids, state_at, wait_for_timestamps};
+use super::hand_back::{
+    self, FILE, LEFTOVER, MemberState, has_leader, skip_ids, state_at, wait_for_timestamps,
+};
 use crate::client::{self, Http};
 use crate::command_output::CommandOutput;
 use crate::failure::Failure;
@@ -33,54 +35,34 @@ const PUT_BACK: &str = "Start tikv/pd on the members that were replaced. If it e
 /// `urls` are those of members of either group.
 pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Result<CommandOutput, Failure> {
     let http = &at(&session.http, client::endpoints(urls)?)?;
-    let mut ours = state_at(http, http.endpoints()).await;
-    if ours.is_none() {
-        let listed = join_all(http.endpoints().iter().map(|url| members_at(url, http.tls()))).await;
-        let urls: Vec<String> = listed.into_iter().flatten().flat_map(|member| member.client_urls).collect();
-        if !urls.is_empty() {
-            ours = state_at(http, at(http, urls)?.endpoints()).await;
-        }
-    }
-    // The new group knows whether the old etcd can still respond.
-    let has_moved = ours.as_ref().is_some_and(|(_, state)| state.has_old_group);
-    let known = ours.iter().flat_map(|(_, state)| &state.old_urls).chain(http.endpoints());
-    let old = if has_moved { None } else { old_group(http, known).await };
-    let old = old.filter(|old| {
-        ours.as_ref().is_none_or(|(_, state)| state.cluster_id == old.cluster_id().to_string())
-    });
+    let mut ours = find_new_group(http).await?;
+    let old = find_old_group(http, ours.as_ref().map(|found| &found.state)).await;
+
     let holder = match &old {
         Some(old) if old.withdraw_permit().await.map_err(hand_back::local)? => {
-            let left = match Path::new(FILE).exists() {
-                true => format!("Delete {FILE}, unless it is from another cluster.\n"),
-                false => String::new(),
-            };
-            return Ok(CommandOutput::words(format!(
-                "tikv/pd has cluster {}, and no switch is allowed.\n{left}",
-                old.cluster_id()
-            )));
+            return Ok(no_switch_allowed(old));
         }
-        Some(old) => match old.holder().await.map_err(hand_back::local)? {
-            Holder::NewGroup(holder) => Some(holder),
-            Holder::Elected => {
-                return Err(Failure::local("tikv/pd is electing a leader\n").advise("try again"));
-            }
-        },
+        Some(old) => Some(fence_holder(old).await?),
         None => None,
     };
     if let Some(holder) = holder.as_ref().filter(|_| ours.is_none()) {
         ours = state_at(http, at(http, holder.client_urls.clone())?.endpoints()).await;
     }
+
     // A group that has found its fence gone has nothing to hand back.
-    ours.take_if(|(_, state)| state.handed_back.as_ref().is_some_and(|stopped| stopped.abandoned));
+    ours.take_if(|found| found.state.handed_back.as_ref().is_some_and(|stopped| stopped.abandoned));
     // Without a leader, the group cannot hand anything back. A later one finds the fence gone, and does not
     // serve.
-    if let Some((endpoint, HandBack { handed_back: None, .. })) = ours.as_ref().filter(|_| holder.is_some())
-        && !has_leader(http, std::slice::from_ref(endpoint)).await
+    if let Some(found) = &ours
+        && holder.is_some()
+        && found.state.handed_back.is_none()
+        && !has_leader(http, std::slice::from_ref(&found.endpoint)).await
     {
         ours = None;
     }
+
     match (ours, old.zip(holder)) {
-        (Some((endpoint, state)), old) => hand_back(session, endpoint, state, old.map(|(old, _)| old)).await,
+        (Some(found), old) => hand_back(session, found.endpoint, found.state, old.map(|(old, _)| old)).await,
         (None, Some((old, holder))) if accepts_loss => remove_fence(http, &old, &holder).await,
         (None, Some((_, holder))) => Err(Failure::local(format!(
             "member {} has begun the switch and may have served clients, but its group does not respond\n",
@@ -94,6 +76,52 @@ pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Resul
         (None, None) => Err(Failure::local("neither the new group nor a majority of tikv/pd responds\n")
             .advise("start the members, each with the program that it ran last, and run this again. If tikv/pd exits with `corrupt cluster` and the \
              new group is lost, start pd-server with an empty --data-dir and `--take-over OLD_DIR`")),
+    }
+}
+
+/// Asks the endpoints for the state of the new group, and then the members that they list.
+async fn find_new_group(http: &Http) -> Result<Option<MemberState>, Failure> {
+    if let Some(found) = state_at(http, http.endpoints()).await {
+        return Ok(Some(found));
+    }
+
+    let listed = join_all(http.endpoints().iter().map(|url| members_at(url, http.tls()))).await;
+    let urls: Vec<String> = listed.into_iter().flatten().flat_map(|member| member.client_urls).collect();
+    if urls.is_empty() {
+        return Ok(None);
+    }
+    Ok(state_at(http, at(http, urls)?.endpoints()).await)
+}
+
+/// Finds the tikv/pd of the same cluster as the new group, or any at the endpoints if `ours` is unknown.
+async fn find_old_group(http: &Http, ours: Option<&HandBack>) -> Option<OldGroup> {
+    // The new group knows whether the old etcd can still respond.
+    if ours.is_some_and(|state| state.has_old_group) {
+        return None;
+    }
+
+    let known = ours.iter().flat_map(|state| &state.old_urls).chain(http.endpoints());
+    let old = old_group(http, known).await?;
+    ours.is_none_or(|state| state.cluster_id == old.cluster_id().to_string()).then_some(old)
+}
+
+/// The output if tikv/pd still has its cluster, so that withdrawing the permit was enough.
+fn no_switch_allowed(old: &OldGroup) -> CommandOutput {
+    let left = match Path::new(FILE).exists() {
+        true => format!("Delete {FILE}, unless it is from another cluster.\n"),
+        false => String::new(),
+    };
+    CommandOutput::words(format!(
+        "tikv/pd has cluster {}, and no switch is allowed.\n{left}",
+        old.cluster_id()
+    ))
+}
+
+/// The member of the new group that has fenced tikv/pd.
+async fn fence_holder(old: &OldGroup) -> Result<Member, Failure> {
+    match old.holder().await.map_err(hand_back::local)? {
+        Holder::NewGroup(holder) => Ok(holder),
+        Holder::Elected => Err(Failure::local("tikv/pd is electing a leader\n").advise("try again")),
     }
 }
 

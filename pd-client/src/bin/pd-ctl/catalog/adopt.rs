@@ -59,6 +59,15 @@ struct Row {
     left_out: Option<&'static str>,
 }
 
+impl Row {
+    fn json(&self) -> Value {
+        match self.left_out {
+            None => json!({"kind": self.name, "count": self.count}),
+            Some(reason) => json!({"kind": self.name, "count": self.count, "reason": reason}),
+        }
+    }
+}
+
 async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [url] = args.exactly()?;
     let allows = args.is_set("allow") && !args.is_set("check");
@@ -68,62 +77,40 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
              with `pd-server --adopt {url}`, or run `pd-ctl adopt --allow {url}` and replace the members one at a time"
         )));
     }
+
     let tls = session.http.tls();
     let http = Http::new(client::endpoints(url)?).over(tls.clone())?;
-    let failed = |error: pd_client::Error| {
-        Failure::local(format!("{error}\n")).advise("pass the client URL of a running member of tikv/pd")
-    };
     let old = OldGroup::connect_with_tls(url, tls.clone()).await.map_err(failed)?;
-    // The keys of other programs keep their leases.
-    let kind_of = |record: &KeyValue| {
-        let lease = if record.key.starts_with(b"/pd/") { record.lease } else { 0 };
-        Kind::of(old.cluster_id(), &KeyValue { key: record.key.clone(), lease, ..KeyValue::default() })
-    };
     let records = old.records().await.map_err(failed)?;
-    let obstacle = match old.holder().await.map_err(failed)? {
-        Holder::NewGroup(member) => Some(format!(
-            "it already belongs to the group of {}, at {}. To go back, run `pd-ctl adopt --abandon {url}`",
-            member.name,
-            member.client_urls.join(",")
-        )),
-        Holder::Elected => match old.obstacle(&records).await {
-            None => old.unreachable_leader().await,
-            obstacle => obstacle,
-        },
-    };
+
+    let mut obstacle = group_obstacle(&old, &records, url).await?;
     // A fenced group has no leader that could show its settings, or count its Regions.
     let settings = get(&http, "/pd/api/v1/config", "the settings").await;
     let settings =
         settings.or_else(|failure| if obstacle.is_some() { Ok(Value::Null) } else { Err(failure) })?;
-    let obstacle = match obstacle.or_else(|| settings_obstacle(&settings)) {
-        None if args.is_set("allow") => old.obstacle_in_place().await,
-        obstacle => obstacle,
-    };
+    obstacle = obstacle.or_else(|| settings_obstacle(&settings));
+    if obstacle.is_none() && args.is_set("allow") {
+        obstacle = old.obstacle_in_place().await;
+    }
+
     let regions = get(&http, "/pd/api/v1/regions/count", "the number of Regions").await;
     let regions =
         regions.or_else(|failure| if obstacle.is_some() { Ok(Value::Null) } else { Err(failure) })?;
-    let count = regions["count"].as_u64().unwrap_or(0);
-    let mut rows = vec![Row { name: "Regions", count, left_out: None }];
-    rows.extend(KINDS.iter().map(|kind| {
-        let of_kind = records.iter().filter(|record| kind_of(record) == kind);
-        Row { name: kind.name, count: of_kind.count() as u64, left_out: kind.left_out }
-    }));
-    rows.retain(|row| row.count > 0);
+    let rows = count_rows(old.cluster_id(), regions["count"].as_u64().unwrap_or(0), &records);
+
     let members = old.members().iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     let warnings = tls.warnings();
-    let mut text = text(old.cluster_id(), &members, obstacle.as_deref(), &warnings, &rows);
     let checklist = old.checklist(&records, &settings).await;
+    let mut text = text(old.cluster_id(), &members, obstacle.as_deref(), &warnings, &rows);
     text += &checklist_text(&checklist.tasks, &checklist.settings_without_effect);
+
     if allows && obstacle.is_none() {
         old.allow_replacement().await.map_err(failed)?;
         text += "\nThe switch is allowed. Replace the program of one member at a time, without a pause; the first one takes the cluster over.\n";
     }
-    let row = |row: &Row| match row.left_out {
-        None => json!({"kind": row.name, "count": row.count}),
-        Some(reason) => json!({"kind": row.name, "count": row.count, "reason": reason}),
-    };
-    let part = |is_taken: bool| -> Vec<Value> {
-        rows.iter().filter(|row| row.left_out.is_none() == is_taken).map(row).collect()
+
+    let json_rows = |is_taken: bool| -> Vec<Value> {
+        rows.iter().filter(|row| row.left_out.is_none() == is_taken).map(Row::json).collect()
     };
     let response = json!({
         "cluster_id": old.cluster_id(),
@@ -131,11 +118,47 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         "warnings": warnings,
         "notes": checklist.tasks,
         "settings_without_effect": checklist.settings_without_effect,
-        "goes_along": part(true),
-        "stays_behind": part(false),
+        "goes_along": json_rows(true),
+        "stays_behind": json_rows(false),
     });
     let code = if obstacle.is_some() { FAILED } else { 0 };
     Ok(CommandOutput { code, ..CommandOutput::with_json(text, response.to_string()) })
+}
+
+fn failed(error: pd_client::Error) -> Failure {
+    Failure::local(format!("{error}\n")).advise("pass the client URL of a running member of tikv/pd")
+}
+
+/// Why the group at `url` cannot be taken over, whatever its settings are.
+async fn group_obstacle(old: &OldGroup, records: &[KeyValue], url: &str) -> Result<Option<String>, Failure> {
+    Ok(match old.holder().await.map_err(failed)? {
+        Holder::NewGroup(member) => Some(format!(
+            "it already belongs to the group of {}, at {}. To go back, run `pd-ctl adopt --abandon {url}`",
+            member.name,
+            member.client_urls.join(",")
+        )),
+        Holder::Elected => match old.obstacle(records).await {
+            None => old.unreachable_leader().await,
+            obstacle => obstacle,
+        },
+    })
+}
+
+/// A row for the Regions and for each kind of record, unless there are none.
+fn count_rows(cluster_id: u64, regions: u64, records: &[KeyValue]) -> Vec<Row> {
+    // The keys of other programs keep their leases.
+    let kind_of = |record: &KeyValue| {
+        let lease = if record.key.starts_with(b"/pd/") { record.lease } else { 0 };
+        Kind::of(cluster_id, &KeyValue { key: record.key.clone(), lease, ..KeyValue::default() })
+    };
+
+    let mut rows = vec![Row { name: "Regions", count: regions, left_out: None }];
+    rows.extend(KINDS.iter().map(|kind| {
+        let of_kind = records.iter().filter(|record| kind_of(record) == kind);
+        Row { name: kind.name, count: of_kind.count() as u64, left_out: kind.left_out }
+    }));
+    rows.retain(|row| row.count > 0);
+    rows
 }
 
 /// Reads a JSON object from the old leader. `what` names it in the error.

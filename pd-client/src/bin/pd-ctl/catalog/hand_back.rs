@@ -175,78 +175,90 @@ pub async fn has_leader(http: &Http, urls: &[String]) -> bool {
 }
 
 async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result<CommandOutput, Failure> {
-    let (mut obstacles, mut text) = (state.obstacles.clone(), String::new());
+    let mut obstacles = state.obstacles.clone();
     if state.handed_back.is_some() {
         obstacles.push(
             "this group has already stopped; `pd-ctl status` shows how to complete the hand-back".to_owned(),
         );
     }
+
+    let mut restarts = "";
     match urls {
         None if state.has_old_group => {
-            // Each of them must make its directory usable for tikv/pd.
-            for member in &state.others {
-                if !state_at(http, &member.client_urls).await.is_some_and(|(_, state)| state.has_old_group) {
-                    let name = &member.name;
-                    let remedy = match has_leader(http, &state.member.client_urls).await {
-                        true => format!(
-                            "run `pd-ctl member delete name {name}`, after which you may need a new, empty tikv/pd"
-                        ),
-                        false => format!(
-                            "see `pd-ctl status` at {}, because the group has no leader",
-                            state.member.name
-                        ),
-                    };
-                    obstacles.push(format!(
-                        "member {name} does not respond, or has lost its old data; start the new pd-server on it. Only if it is lost, {remedy}"
-                    ));
-                }
-            }
-            text += "All members must be restarted as tikv/pd on the way, and timestamps pause meanwhile.\n";
+            obstacles.extend(obstacles_in_place(http, state).await);
+            restarts =
+                "All members must be restarted as tikv/pd on the way, and timestamps pause meanwhile.\n";
         }
         None => obstacles.push(NO_OLD_GROUP.to_owned()),
         Some(urls) => match recipient(http, urls, cluster_id(state)?).await {
-            Ok((_, Recipient::Taken)) => {
-                obstacles.push("that tikv/pd has another cluster with stores".to_owned());
-            }
-            Ok((_, Recipient::Serving { .. })) => {
-                obstacles.push("that tikv/pd already elects a leader for this cluster".to_owned());
-            }
-            Ok((old, _))
-                if old.members().iter().any(|member| member.member_id.to_string() == state.member.id) =>
-            {
-                obstacles.push(
-                    "that URL belongs to this group; pass that of a tikv/pd, or use --in-place".to_owned(),
-                );
-            }
-            Ok((_, Recipient::Empty | Recipient::NeedsRestart)) if state.keeps_etcd => {
-                obstacles.push(
-                    "the old etcd still has the keys of other programs, so use `pd-ctl adopt --abandon`"
-                        .to_owned(),
-                );
-            }
-            Ok((_, Recipient::Empty | Recipient::NeedsRestart)) => {
-                text += "The members of the new tikv/pd must be restarted once on the way.\n";
-            }
-            Ok((_, Recipient::Fenced)) => {}
-            Err(error) => obstacles.push(error.to_string()),
+            Ok((old, recipient)) => match recipient_obstacle(state, &old, recipient) {
+                Some(obstacle) => obstacles.push(obstacle.to_owned()),
+                None if recipient == Recipient::Fenced => {}
+                None => restarts = "The members of the new tikv/pd must be restarted once on the way.\n",
+            },
+            Err(error) => obstacles.push(error),
         },
     }
+
+    Ok(check_output(state, &obstacles, restarts))
+}
+
+/// One obstacle for each other member that cannot make its directory usable for tikv/pd.
+async fn obstacles_in_place(http: &Http, state: &HandBack) -> Vec<String> {
+    let mut obstacles = Vec::new();
+    for member in &state.others {
+        if state_at(http, &member.client_urls).await.is_some_and(|found| found.state.has_old_group) {
+            continue;
+        }
+
+        let name = &member.name;
+        let remedy = match has_leader(http, &state.member.client_urls).await {
+            true => format!(
+                "run `pd-ctl member delete name {name}`, after which you may need a new, empty tikv/pd"
+            ),
+            false => format!("see `pd-ctl status` at {}, because the group has no leader", state.member.name),
+        };
+        obstacles.push(format!(
+            "member {name} does not respond, or has lost its old data; start the new pd-server on it. Only if it is lost, {remedy}"
+        ));
+    }
+    obstacles
+}
+
+/// Why this tikv/pd cannot receive the cluster.
+fn recipient_obstacle(state: &HandBack, old: &OldGroup, recipient: Recipient) -> Option<&'static str> {
+    let is_this_group = old.members().iter().any(|member| member.member_id.to_string() == state.member.id);
+    match recipient {
+        Recipient::Taken => Some("that tikv/pd has another cluster with stores"),
+        Recipient::Serving { .. } => Some("that tikv/pd already elects a leader for this cluster"),
+        _ if is_this_group => {
+            Some("that URL belongs to this group; pass that of a tikv/pd, or use --in-place")
+        }
+        Recipient::Empty | Recipient::NeedsRestart if state.keeps_etcd => {
+            Some("the old etcd still has the keys of other programs, so use `pd-ctl adopt --abandon`")
+        }
+        Recipient::Empty | Recipient::NeedsRestart | Recipient::Fenced => None,
+    }
+}
+
+fn check_output(state: &HandBack, obstacles: &[String], restarts: &str) -> CommandOutput {
     let lines = |title: &str, all: &[String]| {
         all.iter().map(|line| format!("{title}{}.\n", units::plain(line))).collect::<String>()
     };
     let text = match obstacles.is_empty() {
         true => format!(
-            "Cluster {} can be handed back.\n{text}{}",
+            "Cluster {} can be handed back.\n{restarts}{}",
             state.cluster_id,
             lines("Warning: ", &state.warnings)
         ),
-        false => format!("Cluster {} cannot be handed back:\n{}", state.cluster_id, lines("  ", &obstacles)),
+        false => format!("Cluster {} cannot be handed back:\n{}", state.cluster_id, lines("  ", obstacles)),
     };
+
     let json = json!({"cluster_id": state.cluster_id, "obstacles": obstacles, "warnings": state.warnings});
-    Ok(CommandOutput {
+    CommandOutput {
         code: if obstacles.is_empty() { 0 } else { FAILED },
         ..CommandOutput::with_json(text, json.to_string())
-    })
+    }
 }
 
 /// Makes sure that the tikv/pd is fenced and that the file can be written, and then stops this group.
@@ -328,22 +340,28 @@ async fn save(http: &Http, file: &Path) -> Result<(), Failure> {
 async fn first_to_stop(http: &Http, endpoints: &[String]) -> (String, Vec<NamedMember>, HandedBack) {
     loop {
         for endpoint in endpoints.chunks(1) {
-            if let Some((endpoint, HandBack { handed_back: Some(record), others, .. })) =
-                state_at(http, endpoint).await
+            if let Some(MemberState { endpoint, state }) = state_at(http, endpoint).await
+                && let Some(record) = state.handed_back
             {
-                return (endpoint, others, record);
+                return (endpoint, state.others, record);
             }
         }
         sleep(PAUSE).await;
     }
 }
 
-/// The first of these endpoints that responds, with its response.
-pub async fn state_at(http: &Http, endpoints: &[String]) -> Option<(String, HandBack)> {
+/// The state of the hand-back, as the member at `endpoint` reports it.
+pub struct MemberState {
+    pub endpoint: String,
+    pub state: HandBack,
+}
+
+/// Asks the first of these endpoints that responds.
+pub async fn state_at(http: &Http, endpoints: &[String]) -> Option<MemberState> {
     for endpoint in endpoints {
         let reply = http.ask(endpoint, &Method::GET, ROUTE, None, true).await.ok();
         if let Some(state) = reply.and_then(|reply| serde_json::from_str(&reply.body).ok()) {
-            return Some((endpoint.clone(), state));
+            return Some(MemberState { endpoint: endpoint.clone(), state });
         }
     }
     None
@@ -364,25 +382,78 @@ async fn deliver(
     last: LastRecords,
     file: &Path,
 ) -> Result<CommandOutput, Failure> {
-    let stopped_in_place = last.stopped.urls.is_empty();
-    let LastRecords { head, mut records, stopped: HandedBack { mut keeps_etcd, etcd_log, priorities, .. } } =
-        last;
-    let (mut reported, mut changed) = (Instant::now(), None);
-    let old = loop {
+    let LastRecords { head, records, stopped } = last;
+    let Delivery { old, changed, keeps_etcd } =
+        write_records(http, urls, head, records, stopped.keeps_etcd, file).await?;
+
+    let way_out = format!(
+        "see its log. If it cannot lead, stop all its members, run `pd-ctl snapshot restore {} --data-dir DIR`, and start the new \
+         pd-server on DIR",
+        file.display()
+    );
+    wait_for_timestamps(&old, &way_out).await?;
+
+    let mut text = format!("tikv/pd serves cluster {}", head.cluster_id);
+    text += &changed
+        .map_or(".\n".to_owned(), |changed| format!(", and {changed} of its records were updated.\n"));
+    let members_wrote_records = stopped.etcd_log.is_some() && changed.is_none();
+    if keeps_etcd {
+        text += "Restart the replaced members as tikv/pd now.\n";
+    } else if !members_wrote_records {
+        text += RESTARTS;
+    }
+    if !keeps_etcd && urls != http.endpoints() {
+        text += "This group sends stores and clients to tikv/pd. Once all have its addresses in their configuration, stop it.\n";
+    }
+    text += &restore_priorities(&old, &stopped.priorities).await;
+
+    let stopped_in_place = stopped.urls.is_empty();
+    if keeps_etcd || stopped_in_place {
+        text += LEFTOVER;
+    }
+    if let Err(error) = fs::remove_file(file) {
+        text += &format!("Delete {}, which is no longer needed: {error}\n", file.display());
+    }
+    Ok(CommandOutput::words(text))
+}
+
+/// A tikv/pd that has the last records.
+struct Delivery {
+    old: OldGroup,
+    /// The number of records that this run has changed, or `None` if the tikv/pd already had them.
+    changed: Option<usize>,
+    /// Whether its etcd has kept the keys of other programs.
+    keeps_etcd: bool,
+}
+
+/// Waits until the tikv/pd can receive the records, and writes them unless it already has them.
+async fn write_records(
+    http: &Http,
+    urls: &[String],
+    head: SnapshotHead,
+    mut records: BTreeMap<Bytes, Bytes>,
+    mut keeps_etcd: bool,
+    file: &Path,
+) -> Result<Delivery, Failure> {
+    let mut reported = Instant::now();
+    loop {
         let reason = match recipient(http, urls, head.cluster_id).await {
             Ok((old, Recipient::Fenced)) => {
-                if matches!(old.holder().await.map_err(local)?, Holder::NewGroup(owner) if owner.name == LATE_OWNER)
-                {
+                let holder = old.holder().await.map_err(local)?;
+                if matches!(holder, Holder::NewGroup(owner) if owner.name == LATE_OWNER) {
                     eprintln!(
                         "Warning: that tikv/pd was empty. If it had the cluster before, what has changed since is lost."
                     );
                     skip_ids(head.cluster_id, &mut records);
                     keeps_etcd = false;
                 }
-                changed = Some(old.receive(records, head.revision, keeps_etcd).await.map_err(local)?);
-                break old;
+
+                let changed = old.receive(records, head.revision, keeps_etcd).await.map_err(local)?;
+                return Ok(Delivery { old, changed: Some(changed), keeps_etcd });
             }
-            Ok((old, Recipient::Serving { returned })) if returned == Some(head.revision) => break old,
+            Ok((old, Recipient::Serving { returned })) if returned == Some(head.revision) => {
+                return Ok(Delivery { old, changed: None, keeps_etcd });
+            }
             Ok((_, Recipient::Serving { returned: Some(_) })) => {
                 let text = format!(
                     "tikv/pd has got the cluster back in another way, so {} is outdated\n",
@@ -420,34 +491,10 @@ async fn deliver(
             }
             Err(error) => format!("most of its members must run tikv/pd ({error})"),
         };
+
         report_wait(&mut reported, &reason);
         sleep(RESTART_PAUSE).await;
-    };
-    let way_out = format!(
-        "see its log. If it cannot lead, stop all its members, run `pd-ctl snapshot restore {} --data-dir DIR`, and start the new \
-         pd-server on DIR",
-        file.display()
-    );
-    wait_for_timestamps(&old, &way_out).await?;
-    let mut text = format!("tikv/pd serves cluster {}", head.cluster_id);
-    text += &changed
-        .map_or(".\n".to_owned(), |changed| format!(", and {changed} of its records were updated.\n"));
-    text += match (keeps_etcd, etcd_log.is_some() && changed.is_none()) {
-        (true, _) => "Restart the replaced members as tikv/pd now.\n",
-        (false, true) => "",
-        (false, false) => RESTARTS,
-    };
-    if !keeps_etcd && urls != http.endpoints() {
-        text += "This group sends stores and clients to tikv/pd. Once all have its addresses in their configuration, stop it.\n";
     }
-    text += &restore_priorities(&old, &priorities).await;
-    if keeps_etcd || stopped_in_place {
-        text += LEFTOVER;
-    }
-    if let Err(error) = fs::remove_file(file) {
-        text += &format!("Delete {}, which is no longer needed: {error}\n", file.display());
-    }
-    Ok(CommandOutput::words(text))
 }
 
 /// Returns a line for each priority that the operator must set.

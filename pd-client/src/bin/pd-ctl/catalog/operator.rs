@@ -23,13 +23,21 @@ pub fn command() -> Command {
                 "list all finished operators since start (a unix timestamp)",
                 Work::Ask(history),
             ),
-            Command::group("add", "add an operator", kinds()),
+            add_command(),
             Command::new("remove", "<region_id>", "remove the region operator", Work::Ask(remove)),
         ],
     )
 }
 
-fn kinds() -> Vec<Command> {
+fn add_command() -> Command {
+    let mut operators = transfer_operators();
+    operators.extend(peer_operators());
+    operators.extend(region_operators());
+    Command::group("add", "add an operator", operators)
+}
+
+/// Operators that move a Region's leader or peers to other stores.
+fn transfer_operators() -> Vec<Command> {
     vec![
         Command::new(
             "transfer-leader",
@@ -55,6 +63,12 @@ fn kinds() -> Vec<Command> {
                 add("transfer-peer", region, &[("from_store_id", from), ("to_store_id", to)])
             }),
         ),
+    ]
+}
+
+/// Operators that add or remove one peer.
+fn peer_operators() -> Vec<Command> {
+    vec![
         Command::new(
             "add-peer",
             "<region_id> <to_store_id>",
@@ -78,6 +92,12 @@ fn kinds() -> Vec<Command> {
             None,
             "remove it even if fewer replicas remain than the rules require",
         )),
+    ]
+}
+
+/// Operators that merge, split or scatter whole Regions.
+fn region_operators() -> Vec<Command> {
+    vec![
         Command::new(
             "merge-region",
             "<source_region_id> <target_region_id>",

@@ -25,112 +25,99 @@ const REGEXP: Flag = Flag::switch("regexp", None, "match group id by regular exp
 const SAVE_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub fn command() -> Command {
+    let show = Command::new("show", "", "show placement rules", Work::Ask(show))
+        .flag(GROUP)
+        .flag(ID)
+        .flag(REGION)
+        .flag(Flag::switch("detail", None, "detailed match info for region"))
+        .flag(FROM_PD);
+
+    let load = Command::new(
+        "load",
+        "",
+        "load placement rules to a file",
+        Work::Flow(|session, args| Box::pin(load(session, args))),
+    )
+    .flag(GROUP)
+    .flag(ID)
+    .flag(REGION)
+    .flag(OUT)
+    .flag(FROM_PD);
+
+    let input = Flag::text("in", Some("rules.json"), "the filename contains rules");
+    let save = Command::new("save", "", "save rules from file", Work::Ask(save_rules)).flag(input);
+
     Command::group(
         "placement-rules",
         "placement rules configuration",
         vec![
             Command::new("enable", "", "enable placement rules", Work::Ask(|args| switch(args, true))),
             Command::new("disable", "", "disable placement rules", Work::Ask(|args| switch(args, false))),
-            Command::new("show", "", "show placement rules", Work::Ask(show))
-                .flag(GROUP)
-                .flag(ID)
-                .flag(REGION)
-                .flag(Flag::switch("detail", None, "detailed match info for region"))
-                .flag(FROM_PD),
-            Command::new(
-                "load",
-                "",
-                "load placement rules to a file",
-                Work::Flow(|session, args| Box::pin(load(session, args))),
-            )
-            .flag(GROUP)
-            .flag(ID)
-            .flag(REGION)
-            .flag(OUT)
-            .flag(FROM_PD),
-            Command::new("save", "", "save rules from file", Work::Ask(save_rules)).flag(Flag::text(
-                "in",
-                Some("rules.json"),
-                "the filename contains rules",
-            )),
-            Command::group(
-                "rule-group",
-                "rule group configurations",
-                vec![
-                    Command::new("show", "[id]", "show rule group configuration(s)", Work::Ask(groups))
-                        .flag(FROM_PD),
-                    Command::new(
-                        "set",
-                        "<id> <index> <override>",
-                        "update rule group configuration",
-                        Work::Ask(set_group),
-                    ),
-                    Command::new(
-                        "delete",
-                        "<id>",
-                        "delete a rule group with its rules",
-                        Work::Ask(delete_bundle),
-                    )
-                    .flag(REGEXP),
-                ],
-            ),
-            Command::group(
-                "rule-bundle",
-                "process rules in group(s), set/save perform in a replace fashion",
-                vec![
-                    Command::new(
-                        "get",
-                        "<id>",
-                        "get rule group config and its rules by group id",
-                        Work::Flow(|session, args| Box::pin(get_bundle(session, args))),
-                    )
-                    .flag(Flag::text("out", None, "the output file"))
-                    .flag(FROM_PD),
-                    Command::new(
-                        "set",
-                        "[id]",
-                        "set rule group config and its rules from file",
-                        Work::Ask(set_bundle),
-                    )
-                    .flag(Flag::text(
-                        "in",
-                        Some("group.json"),
-                        "the file contains one group config and its rules",
-                    )),
-                    Command::new(
-                        "delete",
-                        "<id>",
-                        "delete rule group config and its rules by group id",
-                        Work::Ask(delete_bundle),
-                    )
-                    .flag(REGEXP),
-                    Command::new(
-                        "save",
-                        "",
-                        "save all group configs and rules from file",
-                        Work::Ask(save_bundles),
-                    )
-                    .flag(Flag::text(
-                        "in",
-                        Some("rules.json"),
-                        "the file contains all group configs and all rules",
-                    ))
-                    .flag(Flag::switch(
-                        "partial",
-                        None,
-                        "do not drop all old configurations, partial update",
-                    )),
-                    Command::new(
-                        "load",
-                        "",
-                        "load all group configs and rules to a file",
-                        Work::Flow(|session, args| Box::pin(load_bundles(session, args))),
-                    )
-                    .flag(OUT)
-                    .flag(FROM_PD),
-                ],
-            ),
+            show,
+            load,
+            save,
+            rule_group_command(),
+            rule_bundle_command(),
         ],
+    )
+}
+
+fn rule_group_command() -> Command {
+    let show =
+        Command::new("show", "[id]", "show rule group configuration(s)", Work::Ask(groups)).flag(FROM_PD);
+    let set = Command::new(
+        "set",
+        "<id> <index> <override>",
+        "update rule group configuration",
+        Work::Ask(set_group),
+    );
+    let delete =
+        Command::new("delete", "<id>", "delete a rule group with its rules", Work::Ask(delete_bundle))
+            .flag(REGEXP);
+
+    Command::group("rule-group", "rule group configurations", vec![show, set, delete])
+}
+
+fn rule_bundle_command() -> Command {
+    let get = Command::new(
+        "get",
+        "<id>",
+        "get rule group config and its rules by group id",
+        Work::Flow(|session, args| Box::pin(get_bundle(session, args))),
+    )
+    .flag(Flag::text("out", None, "the output file"))
+    .flag(FROM_PD);
+
+    let set =
+        Command::new("set", "[id]", "set rule group config and its rules from file", Work::Ask(set_bundle))
+            .flag(Flag::text("in", Some("group.json"), "the file contains one group config and its rules"));
+
+    let delete = Command::new(
+        "delete",
+        "<id>",
+        "delete rule group config and its rules by group id",
+        Work::Ask(delete_bundle),
+    )
+    .flag(REGEXP);
+
+    let save =
+        Command::new("save", "", "save all group configs and rules from file", Work::Ask(save_bundles))
+            .flag(Flag::text("in", Some("rules.json"), "the file contains all group configs and all rules"))
+            .flag(Flag::switch("partial", None, "do not drop all old configurations, partial update"));
+
+    let load = Command::new(
+        "load",
+        "",
+        "load all group configs and rules to a file",
+        Work::Flow(|session, args| Box::pin(load_bundles(session, args))),
+    )
+    .flag(OUT)
+    .flag(FROM_PD);
+
+    Command::group(
+        "rule-bundle",
+        "process rules in group(s), set/save perform in a replace fashion",
+        vec![get, set, delete, save, load],
     )
 }
 

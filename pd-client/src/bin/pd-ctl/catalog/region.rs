@@ -26,13 +26,31 @@ const TOP: u64 = 16;
 const STATES: &str = "[miss-peer|extra-peer|down-peer|learner-peer|pending-peer|offline-peer|empty-region|oversized-region|undersized-region|hist-size|hist-keys]";
 
 pub fn command() -> Command {
+    let mut subcommands = lookups();
+    subcommands.push(keyspace_command());
+    subcommands.push(tiflash_key::command());
+    subcommands.extend(tops());
+
+    Command::new(
+        "region",
+        "<region_id> [--jq=\"<query string>\"]",
+        "show all regions, or find some by ID, key, store or problem",
+        Work::Ask(regions),
+    )
+    .flag(JQ)
+    .with(subcommands)
+    .persistent_flag(NO_FORWARD)
+}
+
+fn lookups() -> Vec<Command> {
     let keys = Command::new(
         "keys",
         "[--format=raw|encode|hex] <start_key> <end_key> <limit>",
         "show regions from the start key",
         Work::Ask(by_keys),
     );
-    let mut beneath = vec![
+
+    vec![
         Command::new("key", "[--format=raw|encode|hex] <key>", "show the region with key", Work::Ask(by_key))
             .flag(FORMAT),
         Command { accepts_negative: true, ..keys }.flag(FORMAT),
@@ -60,34 +78,18 @@ pub fn command() -> Command {
             Work::Flow(|session, args| Box::pin(scan(session, args))),
         )
         .flag(JQ),
-    ];
-    beneath.push(Command::new(
-        "range-holes",
-        "",
-        "show all empty ranges without any region info",
-        Work::Ask(holes),
-    ));
-    beneath.push(Command::group(
-        "keyspace",
-        "show region information of the given keyspace",
-        vec![Command::new(
-            "id",
-            "<keyspace_id> [table-id <table_id>] [<limit>]",
-            "show region information for the given keyspace id",
-            Work::Ask(of_keyspace),
-        )],
-    ));
-    beneath.push(tiflash_key::command());
-    beneath.extend(tops());
-    Command::new(
-        "region",
-        "<region_id> [--jq=\"<query string>\"]",
-        "show all regions, or find some by ID, key, store or problem",
-        Work::Ask(regions),
-    )
-    .flag(JQ)
-    .with(beneath)
-    .persistent_flag(NO_FORWARD)
+        Command::new("range-holes", "", "show all empty ranges without any region info", Work::Ask(holes)),
+    ]
+}
+
+fn keyspace_command() -> Command {
+    let by_id = Command::new(
+        "id",
+        "<keyspace_id> [table-id <table_id>] [<limit>]",
+        "show region information for the given keyspace id",
+        Work::Ask(of_keyspace),
+    );
+    Command::group("keyspace", "show region information of the given keyspace", vec![by_id])
 }
 
 fn tops() -> Vec<Command> {

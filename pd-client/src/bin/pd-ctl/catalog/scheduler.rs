@@ -39,6 +39,30 @@ macro_rules! configured {
 }
 
 pub fn command() -> Command {
+    let show = Command::new("show", "", "show schedulers", Work::Ask(show))
+        .flag(Flag::text("status", None, "the scheduler status value can be [paused | disabled]"))
+        .flag(Flag::switch(
+            "timestamp",
+            Some('t'),
+            "fetch the paused and resume timestamp for paused scheduler(s)",
+        ));
+
+    Command::group(
+        "scheduler",
+        "show, add, pause and configure schedulers",
+        vec![
+            show,
+            add_command(),
+            Command::new("remove", "<scheduler>", "remove a scheduler", Work::Ask(remove)),
+            Command::new("pause", "<scheduler> <delay_seconds>", "pause a scheduler", Work::Ask(pause)),
+            Command::new("resume", "<scheduler>", "resume a scheduler", Work::Ask(resume)),
+            config(),
+            describe(),
+        ],
+    )
+}
+
+fn add_command() -> Command {
     let mut schedulers = added! {
         "balance-hot-region-scheduler": "add a scheduler to balance hot regions between stores";
         "balance-leader-scheduler": "add a scheduler to balance leaders between stores";
@@ -54,7 +78,13 @@ pub fn command() -> Command {
         "split-bucket-scheduler": "add a scheduler to split the hottest bucket off large hot regions";
         "transfer-witness-leader-scheduler": "add a scheduler to transfer witness leader";
     };
-    schedulers.extend([
+
+    schedulers.extend(schedulers_with_arguments());
+    Command::group("add", "add a scheduler", schedulers)
+}
+
+fn schedulers_with_arguments() -> Vec<Command> {
+    vec![
         Command::new(
             EVICT_LEADER,
             "<store_id>",
@@ -91,26 +121,7 @@ pub fn command() -> Command {
             Work::Ask(add_job),
         )
         .flag(FORMAT),
-    ]);
-    Command::group(
-        "scheduler",
-        "show, add, pause and configure schedulers",
-        vec![
-            Command::new("show", "", "show schedulers", Work::Ask(show))
-                .flag(Flag::text("status", None, "the scheduler status value can be [paused | disabled]"))
-                .flag(Flag::switch(
-                    "timestamp",
-                    Some('t'),
-                    "fetch the paused and resume timestamp for paused scheduler(s)",
-                )),
-            Command::group("add", "add a scheduler", schedulers),
-            Command::new("remove", "<scheduler>", "remove a scheduler", Work::Ask(remove)),
-            Command::new("pause", "<scheduler> <delay_seconds>", "pause a scheduler", Work::Ask(pause)),
-            Command::new("resume", "<scheduler>", "resume a scheduler", Work::Ask(resume)),
-            config(),
-            describe(),
-        ],
-    )
+    ]
 }
 
 fn config() -> Command {
@@ -124,90 +135,74 @@ fn config() -> Command {
         "shuffle-hot-region-scheduler";
         "split-bucket-scheduler";
     };
+
     schedulers.extend([
-        Command::new(
-            BALANCE_HOT_REGION,
-            "",
-            "balance-hot-region-scheduler config",
-            Work::Ask(|args| settings(args, BALANCE_HOT_REGION)),
-        )
-        .with(vec![
-            Command::new("show", "", SHOW, Work::Ask(|args| settings(args, BALANCE_HOT_REGION))),
-            Command::new("list", "", SHOW, Work::Ask(|args| settings(args, BALANCE_HOT_REGION))),
-            Command::new("set", "<key> <value>", SET, Work::Ask(|args| set(args, BALANCE_HOT_REGION))),
-        ]),
-        Command::new(
-            EVICT_LEADER,
-            "",
-            "evict-leader-scheduler config",
-            Work::Ask(|args| settings(args, EVICT_LEADER)),
-        )
-        .with(vec![
-            Command::new("show", "", SHOW, Work::Ask(|args| settings(args, EVICT_LEADER))),
-            Command::new("set", "<key> <value>", SET, Work::Ask(|args| set(args, EVICT_LEADER))),
-            Command::new(
-                "add-store",
-                "<store-id>",
-                "add a store to evict leader list",
-                Work::Ask(|args| add_store(args, EVICT_LEADER, true)),
-            ),
-            Command::new(
-                "delete-store",
-                "<store-id>",
-                "delete a store from evict leader list",
-                Work::Ask(|args| delete_store(args, EVICT_LEADER)),
-            ),
-        ]),
-        Command::new(
-            GRANT_HOT_REGION,
-            "",
-            "grant-hot-region-scheduler config",
-            Work::Ask(|args| settings(args, GRANT_HOT_REGION)),
-        )
-        .with(vec![Command::new(
-            "set",
-            "<store_leader_id> <store_leader_id,store_peer_id_1,store_peer_id_2>",
-            "set store leader and peers",
-            Work::Ask(|args| {
-                grant_hot_regions(args, "/pd/api/v1/scheduler-config/grant-hot-region-scheduler/config")
-            }),
-        )]),
-        Command::new(
-            GRANT_LEADER,
-            "",
-            "grant-leader-scheduler config",
-            Work::Ask(|args| settings(args, GRANT_LEADER)),
-        )
-        .with(vec![
-            Command::new(
-                "add-store",
-                "<store-id>",
-                "add a store to grant leader list",
-                Work::Ask(|args| add_store(args, GRANT_LEADER, true)),
-            ),
-            Command::new(
-                "delete-store",
-                "<store-id>",
-                "delete a store from grant leader list",
-                Work::Ask(|args| delete_store(args, GRANT_LEADER)),
-            ),
-        ]),
-        Command::new(SHUFFLE_REGION, "", "shuffle-region-scheduler config", Work::Ask(roles)).with(vec![
-            Command::new(
-                "show-roles",
-                "",
-                "show affected roles (leader, follower, learner)",
-                Work::Ask(roles),
-            ),
-            Command::new(
-                "set-roles",
-                "[leader,][follower,][learner]",
-                "set affected roles",
-                Work::Ask(set_roles),
-            ),
-        ]),
+        balance_hot_region_config(),
+        evict_leader_config(),
+        grant_hot_region_config(),
+        grant_leader_config(),
+        shuffle_region_config(),
     ]);
     Command::group("config", "config a scheduler", schedulers)
+}
+
+fn balance_hot_region_config() -> Command {
+    let show = Work::Ask(|args| settings(args, BALANCE_HOT_REGION));
+    Command::new(BALANCE_HOT_REGION, "", "balance-hot-region-scheduler config", show).with(vec![
+        Command::new("show", "", SHOW, show),
+        Command::new("list", "", SHOW, show),
+        Command::new("set", "<key> <value>", SET, Work::Ask(|args| set(args, BALANCE_HOT_REGION))),
+    ])
+}
+
+fn evict_leader_config() -> Command {
+    let show = Work::Ask(|args| settings(args, EVICT_LEADER));
+    let add = Work::Ask(|args| add_store(args, EVICT_LEADER, true));
+    let delete = Work::Ask(|args| delete_store(args, EVICT_LEADER));
+
+    Command::new(EVICT_LEADER, "", "evict-leader-scheduler config", show).with(vec![
+        Command::new("show", "", SHOW, show),
+        Command::new("set", "<key> <value>", SET, Work::Ask(|args| set(args, EVICT_LEADER))),
+        Command::new("add-store", "<store-id>", "add a store to evict leader list", add),
+        Command::new("delete-store", "<store-id>", "delete a store from evict leader list", delete),
+    ])
+}
+
+fn grant_hot_region_config() -> Command {
+    let show = Work::Ask(|args| settings(args, GRANT_HOT_REGION));
+    let set = Command::new(
+        "set",
+        "<store_leader_id> <store_leader_id,store_peer_id_1,store_peer_id_2>",
+        "set store leader and peers",
+        Work::Ask(|args| {
+            grant_hot_regions(args, "/pd/api/v1/scheduler-config/grant-hot-region-scheduler/config")
+        }),
+    );
+
+    Command::new(GRANT_HOT_REGION, "", "grant-hot-region-scheduler config", show).with(vec![set])
+}
+
+fn grant_leader_config() -> Command {
+    let show = Work::Ask(|args| settings(args, GRANT_LEADER));
+    let add = Work::Ask(|args| add_store(args, GRANT_LEADER, true));
+    let delete = Work::Ask(|args| delete_store(args, GRANT_LEADER));
+
+    Command::new(GRANT_LEADER, "", "grant-leader-scheduler config", show).with(vec![
+        Command::new("add-store", "<store-id>", "add a store to grant leader list", add),
+        Command::new("delete-store", "<store-id>", "delete a store from grant leader list", delete),
+    ])
+}
+
+fn shuffle_region_config() -> Command {
+    Command::new(SHUFFLE_REGION, "", "shuffle-region-scheduler config", Work::Ask(roles)).with(vec![
+        Command::new("show-roles", "", "show affected roles (leader, follower, learner)", Work::Ask(roles)),
+        Command::new(
+            "set-roles",
+            "[leader,][follower,][learner]",
+            "set affected roles",
+            Work::Ask(set_roles),
+        ),
+    ])
 }
 
 fn describe() -> Command {

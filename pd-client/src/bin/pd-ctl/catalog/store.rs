@@ -21,52 +21,10 @@ const LOST: Flag = Flag::switch(
 const NO_NUMBER: &str = "store_id should be a number";
 
 pub fn command() -> Command {
-    Command::new(
-        "store",
-        "[store_id]",
-        "show or remove stores, and set their labels, weights and limits",
-        Work::Ask(stores),
-    )
-    .flag(JQ)
-    .flag(STATE)
-    .with(vec![
-        Command::new(
-            "delete",
-            "<store_id>",
-            "move all replicas off a store, and then remove it",
-            Work::Flow(|session, args| Box::pin(delete(session, args))),
-        )
-        .flag(LOST)
-        .with(vec![
-            Command::new(
-                "addr",
-                "<address>",
-                "delete store by its address",
-                Work::Flow(|session, args| Box::pin(delete_address(session, args))),
-            )
-            .flag(LOST),
-        ]),
-        Command::new(
-            "cancel-delete",
-            "<store_id>",
-            "cancel the deletion of the store",
-            Work::Flow(|session, args| Box::pin(cancel(session, args))),
-        )
-        .with(vec![Command::new(
-            "addr",
-            "<address>",
-            "cancel delete store by its address",
-            Work::Flow(|session, args| Box::pin(cancel_address(session, args))),
-        )]),
-        Command::new(
-            "label",
-            "<store_id> <key>=<value> [<key>=<value>]...",
-            "set a store's label value",
-            Work::Ask(label),
-        )
-        .flag(Flag::switch("force", Some('f'), "overwrite the label forcibly"))
-        .flag(Flag::switch("rewrite", Some('r'), "overwrite the label forcibly"))
-        .flag(Flag::switch("delete", Some('d'), "delete the label")),
+    let subcommands = vec![
+        delete_command(),
+        cancel_delete_command(),
+        label_command(),
         Command::new(
             "weight",
             "<store_id> <leader_weight> <region_weight>",
@@ -86,7 +44,46 @@ pub fn command() -> Command {
             "remove tombstone record if only safe",
             Work::Ask(remove_tombstone),
         ),
-    ])
+    ];
+
+    Command::new(
+        "store",
+        "[store_id]",
+        "show or remove stores, and set their labels, weights and limits",
+        Work::Ask(stores),
+    )
+    .flag(JQ)
+    .flag(STATE)
+    .with(subcommands)
+}
+
+fn delete_command() -> Command {
+    let by_id = Work::Flow(|session, args| Box::pin(delete(session, args)));
+    let by_address = Work::Flow(|session, args| Box::pin(delete_address(session, args)));
+
+    Command::new("delete", "<store_id>", "move all replicas off a store, and then remove it", by_id)
+        .flag(LOST)
+        .with(vec![Command::new("addr", "<address>", "delete store by its address", by_address).flag(LOST)])
+}
+
+fn cancel_delete_command() -> Command {
+    let by_id = Work::Flow(|session, args| Box::pin(cancel(session, args)));
+    let by_address = Work::Flow(|session, args| Box::pin(cancel_address(session, args)));
+
+    Command::new("cancel-delete", "<store_id>", "cancel the deletion of the store", by_id)
+        .with(vec![Command::new("addr", "<address>", "cancel delete store by its address", by_address)])
+}
+
+fn label_command() -> Command {
+    Command::new(
+        "label",
+        "<store_id> <key>=<value> [<key>=<value>]...",
+        "set a store's label value",
+        Work::Ask(label),
+    )
+    .flag(Flag::switch("force", Some('f'), "overwrite the label forcibly"))
+    .flag(Flag::switch("rewrite", Some('r'), "overwrite the label forcibly"))
+    .flag(Flag::switch("delete", Some('d'), "delete the label"))
 }
 
 pub fn deprecated() -> Command {

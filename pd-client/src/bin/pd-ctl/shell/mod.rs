@@ -4,6 +4,8 @@ mod complete;
 mod history;
 pub mod words;
 
+use std::path::PathBuf;
+
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
 use rustyline::{Config, Editor};
@@ -25,30 +27,17 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
     if let Err(failure) = credentials(outer) {
         return report(&[], &failure);
     }
-    let config = Config::builder().max_history_size(history::LINES_MAX);
-    let editor =
-        config.and_then(|config| Editor::<Completion<'_>, DefaultHistory>::with_config(config.build()));
-    let mut editor = match editor {
+
+    let mut editor = match new_editor(runtime, outer) {
         Ok(editor) => editor,
         Err(error) => {
             eprintln!("cannot read from this terminal: {error}");
             return FAILED;
         }
     };
-    editor.set_helper(Some(Completion::new(runtime, outer)));
-    let history = match history::file() {
-        Ok(file) => Some(file),
-        Err(error) => {
-            eprintln!("hint: this session's history will not be saved: {error}");
-            None
-        }
-    };
-    if let Some(file) = &history
-        && let Err(error) = editor.load_history(file)
-    {
-        eprintln!("hint: {}: {error}", file.display());
-    }
+    let history_file = load_history(&mut editor);
     let is_interactive = rustix::termios::isatty(rustix::stdio::stdin());
+
     let mut code = 0;
     loop {
         let line = match editor.readline(PROMPT) {
@@ -61,17 +50,19 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
                 break;
             }
         };
+
         // A line with a user can have a password.
         if is_interactive && !line.contains("--user") {
             // This cannot fail, because it only changes memory.
             let _ = editor.add_history_entry(&line);
         }
-        // Each line is saved at once, because the terminal may be closed at any time.
-        if let Some(file) = &history
+        // Each line is saved immediately, because the terminal may be closed at any time.
+        if let Some(file) = &history_file
             && let Err(error) = editor.append_history(file)
         {
             eprintln!("hint: {}: {error}", file.display());
         }
+
         match words::split(&line).map(without_program) {
             Ok(words) if words.is_empty() => {}
             Ok(words) if words == ["exit"] || words == ["quit"] => break,
@@ -82,7 +73,33 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
             }
         }
     }
+
     if is_interactive { 0 } else { code }
+}
+
+type LineEditor<'a> = Editor<Completion<'a>, DefaultHistory>;
+
+fn new_editor<'a>(runtime: &'a Runtime, outer: &'a Args) -> Result<LineEditor<'a>, ReadlineError> {
+    let config = Config::builder().max_history_size(history::LINES_MAX)?.build();
+    let mut editor = LineEditor::with_config(config)?;
+    editor.set_helper(Some(Completion::new(runtime, outer)));
+    Ok(editor)
+}
+
+/// Loads the lines of earlier sessions. Returns the file for the new ones, if there is one.
+fn load_history(editor: &mut LineEditor<'_>) -> Option<PathBuf> {
+    let file = match history::file() {
+        Ok(file) => file,
+        Err(error) => {
+            eprintln!("hint: this session's history will not be saved: {error}");
+            return None;
+        }
+    };
+
+    if let Err(error) = editor.load_history(&file) {
+        eprintln!("hint: {}: {error}", file.display());
+    }
+    Some(file)
 }
 
 /// Removes the program's name. People copy lines from texts in which they start with it.

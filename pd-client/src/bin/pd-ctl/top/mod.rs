@@ -13,9 +13,10 @@ mod tests;
 mod theme;
 
 use std::io::IsTerminal;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
-use crossterm::event::Event as Input;
+use crossterm::event::{Event as Input, KeyEvent};
 use http::Method;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
@@ -125,78 +126,108 @@ async fn watch(session: Session) -> Result<CommandOutput, Failure> {
     let mut terminate = signal(SignalKind::terminate()).map_err(broken)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(broken)?;
     let mut taken = RawTerminal::take().map_err(broken)?;
+
     let (send, mut news) = mpsc::channel(feed::QUEUED_EVENTS_MAX);
-    let (response, mut responses) = mpsc::channel(1);
+    let (respond, mut responses) = mpsc::channel::<WhyResponse>(1);
     let follower = tokio::spawn(feed::follow(session.clone(), send));
     let mut keys = terminal::keys();
-    let (mut live, mut screen) = (ClusterData::default(), Screen::default());
-    let mut held: Option<ClusterData> = None;
     let mut frames = interval(FRAME);
     frames.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut code = 0;
-    loop {
-        let mut draw = false;
+
+    let mut view = View::default();
+    let code = loop {
         tokio::select! {
-            _ = frames.tick() => draw = true,
-            Some(happened) = news.recv() => match happened {
-                FeedEvent::Event(event) => live.take(&event, units::now_ms()),
-                FeedEvent::Broken(why) => live.broken = Some(why),
-            },
-            Some((question, lines)) = responses.recv() => {
-                screen.responded(question, lines);
-                draw = true;
+            _ = frames.tick() => {}
+            Some(happened) = news.recv() => {
+                view.update(happened);
+                // The next frame shows it.
+                continue;
             }
+            Some(response) = responses.recv() => view.screen.responded(response.question, response.lines),
             input = keys.recv() => {
                 // The thread that reads the keys has ended, so the terminal is gone.
-                let Some(input) = input else { break };
-                draw = true;
-                if let Input::Key(key) = input {
-                    let shown = held.as_ref().unwrap_or(&live);
-                    match screen.key(key, shown) {
-                        None => {}
-                        Some(UserAction::Quit) => break,
-                        Some(UserAction::Why(kind, id)) => ask(&session, kind, id, (screen.ask(), response.clone())),
-                        Some(UserAction::Copy(page)) => {
-                            let url = page_url(&session, page);
-                            let copied = taken.copy(&url).map(|()| format!("copied {url}"));
-                            screen.notice = Some(copied.unwrap_or(url));
-                        }
-                    }
-                    held = screen.paused.then(|| held.unwrap_or_else(|| live.clone()));
+                let Some(input) = input else { break 0 };
+                if let Input::Key(key) = input
+                    && view.press(key, &session, &mut taken, &respond).is_break()
+                {
+                    break 0;
                 }
             }
-            _ = hangup.recv() => { code = 129; break }
-            _ = interrupt.recv() => { code = 130; break }
-            _ = terminate.recv() => { code = 143; break }
+            _ = hangup.recv() => break 129,
+            _ = interrupt.recv() => break 130,
+            _ = terminate.recv() => break 143,
         }
-        if draw {
-            let cluster_data = held.as_ref().unwrap_or(&live);
-            let now_ms = units::now_ms();
-            let size = taken.terminal.size().map_err(broken)?;
-            let pane = screen.pane.as_deref().unwrap_or_default();
-            screen.scroll = screen.scroll.min(frame::scroll_max(pane, size.width, size.height));
-            taken
-                .terminal
-                .draw(|frame| frame::draw(frame, cluster_data, &screen, theme, now_ms))
-                .map_err(broken)?;
-        }
-    }
+        view.draw(&mut taken, theme).map_err(broken)?;
+    };
+
     follower.abort();
     drop(taken);
     Ok(CommandOutput { code, ..CommandOutput::words("") })
 }
 
-/// The number of a question, and its response.
-type WhyResponse = (u64, Vec<String>);
+/// What the live screen shows.
+#[derive(Default)]
+struct View {
+    screen: Screen,
+    live: ClusterData,
+    /// The data from when the user paused the screen. It is shown instead of the live data.
+    held: Option<ClusterData>,
+}
+
+impl View {
+    fn update(&mut self, happened: FeedEvent) {
+        match happened {
+            FeedEvent::Event(event) => self.live.take(&event, units::now_ms()),
+            FeedEvent::Broken(why) => self.live.broken = Some(why),
+        }
+    }
+
+    /// Handles a key, and breaks if the user quits.
+    fn press(
+        &mut self,
+        key: KeyEvent,
+        session: &Session,
+        taken: &mut RawTerminal,
+        respond: &mpsc::Sender<WhyResponse>,
+    ) -> ControlFlow<()> {
+        let shown = self.held.as_ref().unwrap_or(&self.live);
+        match self.screen.key(key, shown) {
+            None => {}
+            Some(UserAction::Quit) => return ControlFlow::Break(()),
+            Some(UserAction::Why(kind, id)) => ask(session, kind, id, self.screen.ask(), respond.clone()),
+            Some(UserAction::Copy(page)) => {
+                let url = page_url(session, page);
+                let copied = taken.copy(&url).map(|()| format!("copied {url}"));
+                self.screen.notice = Some(copied.unwrap_or(url));
+            }
+        }
+
+        let held = self.held.take();
+        self.held = self.screen.paused.then(|| held.unwrap_or_else(|| self.live.clone()));
+        ControlFlow::Continue(())
+    }
+
+    fn draw(&mut self, taken: &mut RawTerminal, theme: Theme) -> std::io::Result<()> {
+        let size = taken.terminal.size()?;
+        let pane = self.screen.pane.as_deref().unwrap_or_default();
+        self.screen.scroll = self.screen.scroll.min(frame::scroll_max(pane, size.width, size.height));
+
+        let shown = self.held.as_ref().unwrap_or(&self.live);
+        let now_ms = units::now_ms();
+        taken.terminal.draw(|frame| frame::draw(frame, shown, &self.screen, theme, now_ms))?;
+        Ok(())
+    }
+}
+
+struct WhyResponse {
+    /// The number of the question.
+    question: u64,
+    lines: Vec<String>,
+}
 
 /// Requests the reasons in a separate task, so that the screen continues. The screen uses the number of the
 /// question to drop outdated responses.
-fn ask(
-    session: &Session,
-    kind: &'static str,
-    id: u64,
-    (question, response): (u64, mpsc::Sender<WhyResponse>),
-) {
+fn ask(session: &Session, kind: &'static str, id: u64, question: u64, respond: mpsc::Sender<WhyResponse>) {
     let session = session.clone();
     tokio::spawn(async move {
         let lines = match why::ask(&session, kind, id, None).await {
@@ -204,7 +235,7 @@ fn ask(
             Err(failure) => failure.words.lines().map(str::to_owned).collect(),
         };
         // The screen may be closed by now.
-        let _ = response.send((question, lines)).await;
+        let _ = respond.send(WhyResponse { question, lines }).await;
     });
 }
 

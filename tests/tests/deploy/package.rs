@@ -9,7 +9,8 @@ use anyhow::{Context, Result, anyhow, ensure};
 use testkit::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http};
 use testkit::external;
 
-const NAME: &str = "placement-driver";
+const NAME: &str = "pd-rs";
+const FORMER_NAME: &str = "placement-driver";
 const PROGRAMS: [&str; 3] = ["pd-server", "pd-ctl", "store"];
 
 /// One test makes all checks, because building the packages takes longer than any of them.
@@ -37,6 +38,7 @@ async fn the_packages_install_and_run() -> Result<()> {
     the_tarball_has_the_files_of_the_debian_package(&package).context("the tarball")?;
     installed_units_and_manual_pages_are_valid(&package).context("units and manual pages")?;
     an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(&package).context("upgrade and purge")?;
+    a_package_with_the_former_name_upgrades(&package).context("the former name")?;
     a_second_build_gives_the_same_bytes(programs, &package).context("the second build")?;
     let (mut cluster, root) = install_cluster(&package)?;
     becomes_healthy(&mut cluster, &root).await.context("the installed cluster")?;
@@ -263,6 +265,39 @@ fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(package: &Packa
     Ok(())
 }
 
+fn a_package_with_the_former_name_upgrades(package: &Package) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let former = directory.path().join("former");
+    let control = format!("Package: {FORMER_NAME}\nVersion: 0.1\nArchitecture: all\n");
+    for (file, text) in [
+        ("DEBIAN/control", control.as_str()),
+        ("DEBIAN/conffiles", "/etc/pd/pd.toml\n"),
+        // The real script stops the services when its package is removed.
+        ("DEBIAN/prerm", "#!/bin/sh\ntest $1 != remove\n"),
+        ("etc/pd/pd.toml", include_str!("../../../deploy/package/pd.toml")),
+        ("usr/bin/pd-server", "old"),
+    ] {
+        let path = former.join(file);
+        std::fs::create_dir_all(path.parent().context("no directory")?)?;
+        std::fs::write(path, text)?;
+    }
+    run(Command::new("chmod").args(["-R", "755"]).arg(&former))?;
+    let old = directory.path().join("former.deb");
+    run(Command::new("dpkg-deb").args(["--root-owner-group", "--build"]).args([&former, &old]))?;
+
+    let root = Root::new(directory.path().join("root"))?;
+    root.dpkg(&["--install"], Some(&old))?;
+    let config = root.path("/etc/pd/pd.toml");
+    std::fs::write(&config, "# changed here\n")?;
+
+    root.dpkg(&["--install"], Some(&package.debian))?;
+    root.dpkg(&["--install"], Some(&package.transitional))?;
+    root.dpkg(&["--purge", FORMER_NAME], None)?;
+    ensure!(read(&config)? == b"# changed here\n", "the changed configuration is lost");
+    run(Command::new(root.path("/usr/bin/pd-server")).arg("--version"))?;
+    Ok(())
+}
+
 fn a_second_build_gives_the_same_bytes(programs: &Path, package: &Package) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let again = Package::build(programs, directory.path())?;
@@ -296,6 +331,7 @@ fn cargo_installs_the_programs_from_a_clone() -> Result<()> {
 /// The files that `make package` creates.
 struct Package {
     debian: PathBuf,
+    transitional: PathBuf,
     tarball: PathBuf,
     component: PathBuf,
 }
@@ -313,14 +349,15 @@ impl Package {
         make.args(["--silent", "--no-print-directory", "package"]).current_dir(checkout());
         make.env("PACKAGE_DIR", directory).env("COMPRESSION", "none").env("GZIP_LEVEL", "1");
         let made = run(make.env_remove("MAKEFLAGS"))?;
-        let path = |part: &str| {
-            let line = made.lines().find(|line| line.contains(part));
-            line.map(PathBuf::from).with_context(|| format!("no {part} is named: {made}"))
+        let path = |start: &str, end: &str| {
+            let line = made.lines().find(|line| line.contains(start) && line.ends_with(end));
+            line.map(PathBuf::from).with_context(|| format!("no {start}*{end} is named: {made}"))
         };
         Ok(Package {
-            debian: path(".deb")?,
-            tarball: path(&format!("/{NAME}-"))?,
-            component: path("/pd-rs-v")?,
+            debian: path(&format!("/{NAME}_"), ".deb")?,
+            transitional: path(&format!("/{FORMER_NAME}_"), ".deb")?,
+            tarball: path(&format!("/{NAME}_"), ".tar.gz")?,
+            component: path(&format!("/{NAME}-v"), ".tar.gz")?,
         })
     }
 }

@@ -14,7 +14,7 @@ pub async fn package(directory: &Path) -> Result<String> {
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/scripts/package"));
     script.env("BIN_DIR", binaries::pd_server()?.with_file_name("")).env("PACKAGE_DIR", directory);
     let said = binaries::printed(&script.env("COMPRESSION", "none").env("GZIP_LEVEL", "1").output().await?);
-    said.lines().find(|line| line.contains("/pd-rs-")).map(str::to_owned).context(said)
+    said.lines().find(|line| line.contains("/pd-rs-v")).map(str::to_owned).context(said)
 }
 
 /// Goes back to tikv/pd in place, and calls `restart` when `pd-ctl` asks for it.

@@ -36,7 +36,7 @@ pub fn routes() -> Vec<Route> {
 }
 
 pub fn document() -> OpenApi {
-    let mut info = Info::new("Placement driver", pd_records::OWN_VERSION);
+    let mut info = Info::new("pd-rs", pd_records::OWN_VERSION);
     info.description = Some(
         "This server's own routes. The routes under /pd/api/v1 respond as they do in tikv/pd. Times are in milliseconds \
          since 1970, and unknown values are null."

@@ -10,8 +10,8 @@ use super::services::SQL;
 use super::{delete_pods, form_a_group, lose, pod, pods, wait_for, with_kubernetes};
 
 const TIKV_PD: &str = "pingcap/pd:v8.5.7";
-const OURS: &str = "placement-driver:v8.5.7-rs.1";
-const NEXT: &str = "placement-driver:v8.5.7-rs.2";
+const OURS: &str = "pd-rs:v8.5.7-rs.1";
+const NEXT: &str = "pd-rs:v8.5.7-rs.2";
 const SERVICE: &str = "http://basic-pd:2379";
 
 fn pd() -> PdCtl {

@@ -53,9 +53,36 @@ struct Position {
     checks: OpenChecks,
     /// The start of the minute of `operators`.
     minute_ms: u64,
-    /// Operators that have finished and those that have ended early, by cause.
-    operators: BTreeMap<String, [u64; 2]>,
+    /// The operators that have ended in that minute, by cause.
+    operators: BTreeMap<String, OperatorCounts>,
     pauses: Pauses,
+}
+
+/// The position stores these counts as a pair of numbers.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "[u64; 2]", into = "[u64; 2]")]
+struct OperatorCounts {
+    finished: u64,
+    ended_early: u64,
+}
+
+impl From<[u64; 2]> for OperatorCounts {
+    fn from([finished, ended_early]: [u64; 2]) -> Self {
+        Self { finished, ended_early }
+    }
+}
+
+impl From<OperatorCounts> for [u64; 2] {
+    fn from(counts: OperatorCounts) -> Self {
+        [counts.finished, counts.ended_early]
+    }
+}
+
+/// The time without a leader before a term.
+#[derive(Clone, Copy)]
+struct Gap {
+    since_ms: u64,
+    length_ms: u64,
 }
 
 struct Recorder {
@@ -91,47 +118,47 @@ pub async fn record(session: Arc<LeaderSession>, monitor: Arc<HealthMonitor>, le
 
 impl Recorder {
     async fn run(&mut self) -> Result<Infallible, KvError> {
-        let (kv, key) = (self.session.kv().clone(), self.session.keys.health(POSITION));
+        let kv = self.session.kv().clone();
+        let key = self.session.keys.health(POSITION);
         let mut stored = kv.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);
         let known = stored.as_ref().and_then(|value| serde_json::from_slice(value).ok());
         let mut position =
             known.unwrap_or_else(|| Position { revision: kv.revision().0, ..Position::default() });
+
         loop {
-            let mut events: Vec<Event> = self.new_leader(&mut position).await.into_iter().collect();
-            // A leader can be lost again soon, so its own event waits only for its cause.
-            if events.is_empty() {
-                let (changes, revision) = records::since(&self.session, Revision(position.revision)).await?;
-                (events, position.revision) = (changes, revision.0);
-            }
-            let (pause, paused_until) =
-                pauses::since(&self.monitor.pd, self.paused_until, &mut position.pauses).await.unzip();
-            events.extend(pause);
-            self.monitor.pauses.lock().clone_from(&position.pauses);
+            let mut events = match self.new_leader(&mut position).await {
+                // A leader can be lost again soon, so its own event waits only for its cause.
+                Some(event) => vec![event],
+                None => self.changed_records(&mut position).await?,
+            };
+            let paused_until = self.look_at_pauses(&mut position, &mut events).await;
+
             self.round += 1;
             let mut has_changed = self.round.is_multiple_of(ROUNDS_PER_POSITION);
             if self.round.is_multiple_of(ROUNDS_PER_LOOK) {
-                let health = self.monitor.recent_health().await;
-                events.extend(position.checks.compare(&health, self.began.elapsed()));
-                events.extend(position.operators_of_last_minute(health.as_of_ms));
+                self.look_at_health(&mut position, &mut events).await;
                 has_changed |= self.count_operators(&mut position);
             }
+
             if has_changed || !events.is_empty() {
                 // The log comes first, because the write may fail or wait for a full disk.
-                events.iter().filter(|event| !self.unwritten.contains(&event.text)).for_each(log);
-                self.unwritten = events.iter().map(|event| event.text.clone()).collect();
+                self.log_once(&events);
                 stored = Some(self.write(&mut position, stored, events).await?);
                 self.unwritten.clear();
-                self.paused_until = paused_until.unwrap_or(self.paused_until);
+                self.paused_until = paused_until;
             }
             sleep(INTERVAL).await;
         }
     }
 
+    /// The event of this leader's election, unless the position already covers it.
     async fn new_leader(&self, position: &mut Position) -> Option<Event> {
-        let (term, name) = (self.session.term.0, self.session.members().own().name.clone());
-        if (term, &name) == (position.term, &position.leader) {
+        let term = self.session.term.0;
+        let name = self.session.members().own().name.clone();
+        if term == position.term && name == position.leader {
             return None;
         }
+
         let mut text = match position.leader.as_str() {
             "" => format!("{name} leads in term {term}"),
             before if before == name => format!("{name} leads again, in term {term}"),
@@ -141,34 +168,71 @@ impl Recorder {
             true => None,
             false => self.monitor.pd.membership.cause_of_election(self.session.term).await,
         };
-        let deposed_at_ms = cause.as_ref().and_then(|cause| cause.deposed_at_ms).unwrap_or(u64::MAX);
-        let change = self.leaders.changes().into_iter().find(|change| change.term == term);
-        let gap =
-            change.and_then(|it| Some((it.at_ms, it.gap_ms?.max(it.at_ms.saturating_sub(deposed_at_ms)))));
-        let length = gap.map(|(_, gap_ms)| if gap_ms < 1_000 { duration(gap_ms) } else { seconds(gap_ms) });
-        text.extend(length.map(|length| format!(", after {length} without a leader")));
-        let since_ms = gap.map(|(at_ms, gap_ms)| at_ms.saturating_sub(gap_ms));
+
+        let gap = self.gap_before(term, cause.as_ref().and_then(|cause| cause.deposed_at_ms));
+        let since_ms = gap.map(|gap| gap.since_ms);
+        if let Some(Gap { length_ms, .. }) = gap {
+            let length = if length_ms < 1_000 { duration(length_ms) } else { seconds(length_ms) };
+            text = format!("{text}, after {length} without a leader");
+        }
+
         if let Some(cause) = cause {
             text = format!("{text}, because {}", cause.text);
             if cause.is_failure() {
-                position.pauses.add(
-                    since_ms.unwrap_or_else(now_ms),
-                    gap.map_or(0, |(_, gap_ms)| gap_ms),
-                    &cause.text,
-                );
+                let length_ms = gap.map_or(0, |gap| gap.length_ms);
+                position.pauses.add(since_ms.unwrap_or_else(now_ms), length_ms, &cause.text);
             }
         }
-        (position.term, position.leader) = (term, name);
+
+        position.term = term;
+        position.leader = name;
         Some(Event { kind: EventKind::Leader, text, since_ms, ..Event::default() })
+    }
+
+    /// The gap that this member has seen, or a longer one if the former leader was deposed earlier.
+    fn gap_before(&self, term: u64, deposed_at_ms: Option<u64>) -> Option<Gap> {
+        let change = self.leaders.changes().into_iter().find(|change| change.term == term)?;
+        let since_deposed_ms = deposed_at_ms.map_or(0, |at_ms| change.at_ms.saturating_sub(at_ms));
+        let length_ms = change.gap_ms?.max(since_deposed_ms);
+        Some(Gap { since_ms: change.at_ms.saturating_sub(length_ms), length_ms })
+    }
+
+    async fn changed_records(&self, position: &mut Position) -> Result<Vec<Event>, KvError> {
+        let (events, revision) = records::since(&self.session, Revision(position.revision)).await?;
+        position.revision = revision.0;
+        Ok(events)
+    }
+
+    /// Adds an event if there are new pauses. Returns the value of `paused_until` once it is stored.
+    async fn look_at_pauses(&self, position: &mut Position, events: &mut Vec<Event>) -> BootTime {
+        let (pause, paused_until) =
+            pauses::since(&self.monitor.pd, self.paused_until, &mut position.pauses).await.unzip();
+        events.extend(pause);
+        self.monitor.pauses.lock().clone_from(&position.pauses);
+        paused_until.unwrap_or(self.paused_until)
+    }
+
+    /// Adds the changes of the health checks, and the sums of operators if their minute is over.
+    async fn look_at_health(&self, position: &mut Position, events: &mut Vec<Event>) {
+        let health = self.monitor.recent_health().await;
+        events.extend(position.checks.compare(&health, self.began.elapsed()));
+        events.extend(position.operators_of_last_minute(health.as_of_ms));
+    }
+
+    /// Logs the events, except those that were already logged before a failed write.
+    fn log_once(&mut self, events: &[Event]) {
+        events.iter().filter(|event| !self.unwritten.contains(&event.text)).for_each(log);
+        self.unwritten = events.iter().map(|event| event.text.clone()).collect();
     }
 
     /// Returns true if any operator has ended since the last call.
     fn count_operators(&self, position: &mut Position) -> bool {
         let Ok(cluster) = self.session.cluster() else { return false };
         let ended = cluster.take_ended_operators();
-        for (cause, [finished, failed]) in &ended {
+        for (cause, [finished, ended_early]) in &ended {
             let sums = position.operators.entry(cause.to_string()).or_default();
-            *sums = [sums[0] + finished, sums[1] + failed];
+            sums.finished += finished;
+            sums.ended_early += ended_early;
         }
         !ended.is_empty()
     }
@@ -180,16 +244,20 @@ impl Recorder {
         stored: Option<Bytes>,
         mut events: Vec<Event>,
     ) -> Result<Bytes, KvError> {
-        let (keys, mut ops) = (&self.session.keys, Vec::new());
+        let keys = &self.session.keys;
         let all = KeyRange::between(key(keys, 0), key(keys, u64::MAX));
         let expired = key(keys, self.session.now_ms().saturating_sub(KEPT_MS));
+
+        let mut ops = Vec::new();
         if !events.is_empty() {
             position.at_ms = self.session.now_ms().max(position.at_ms + 1);
             events.iter_mut().for_each(|event| event.at_ms = position.at_ms);
-            let (key, value) = (key(keys, position.at_ms), json(&events));
+            let key = key(keys, position.at_ms);
+            let value = json(&events);
             position.bytes += (key.len() + value.len()) as u64;
             ops.push(Op::put(key, value));
         }
+
         let oldest =
             self.session.kv().off_thread(move |kv: &Kv| kv.first(&all, DELETED_MAX, kv.revision())).await?;
         for old in oldest {
@@ -198,10 +266,12 @@ impl Recorder {
                 ops.push(Op::delete(old.key));
             }
         }
-        let (key, value) = (keys.health(POSITION), json(position));
+
+        let key = keys.health(POSITION);
+        let value = json(position);
         ops.push(Op::put(key.clone(), value.clone()));
-        if !self.session.writer.long_txn(Txn::of(ops).when(Compare::unchanged(key, stored))).await?.succeeded
-        {
+        let txn = Txn::of(ops).when(Compare::unchanged(key, stored));
+        if !self.session.writer.long_txn(txn).await?.succeeded {
             return Err(KvError::Storage("an earlier write of events was applied late".to_owned()));
         }
         Ok(value)
@@ -214,9 +284,11 @@ impl Position {
         if since_ms == self.minute_ms {
             return Vec::new();
         }
-        let event = |(cause, [finished, failed]): (String, [u64; 2])| {
+
+        let event = |(cause, counts): (String, OperatorCounts)| {
+            let OperatorCounts { finished, ended_early } = counts;
             let mut text = format!("{cause}: {} finished", count(finished, "operator"));
-            text.extend((failed > 0).then(|| format!(", and {} ended early", grouped(failed))));
+            text.extend((ended_early > 0).then(|| format!(", and {} ended early", grouped(ended_early))));
             Event { kind: EventKind::Operators, text, since_ms: Some(since_ms), ..Event::default() }
         };
         std::mem::take(&mut self.operators).into_iter().map(event).collect()
@@ -228,7 +300,10 @@ fn json(value: &impl Serialize) -> Bytes {
 }
 
 fn log(event: &Event) {
-    let (kind, code, text) = (event.kind.word(), event.code.map(api::Code::word), event.text.as_str());
+    let kind = event.kind.word();
+    let code = event.code.map(api::Code::word);
+    let text = event.text.as_str();
+
     if event.kind == EventKind::Pause
         || event.kind == EventKind::Began && event.severity < Some(Severity::Attention)
     {

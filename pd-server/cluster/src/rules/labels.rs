@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use pd_kv::keys::Keys;
-use pd_kv::state::{KvError, compute_in_place, run_to_completion};
+use pd_kv::state::{KvError, Txn, compute_in_place, run_to_completion};
 use pd_records::author::Author;
 use pd_records::config::ReplicatedConfig;
 use pd_records::keyspaces::KeyMode;
@@ -37,14 +37,41 @@ pub(crate) struct RegionLabelOwner {
     /// For the time limits, because the next leader reads them.
     wall: Arc<WallClock>,
     requests: mpsc::Sender<Request>,
-    /// The rules that the planner follows.
+    /// The rules that the planner has.
     present: ArcSwap<PresentLabels>,
-    /// False from the start of a write until the planner has the rules, and also afterwards if the write
-    /// fails. It is locked from the check of a change until the planner follows it.
-    is_followed: Mutex<bool>,
+    /// Lets one update run at a time, from the check of a change until the planner has the new rules.
+    update_lock: Mutex<LastUpdate>,
     /// The stores that the planner has chosen for affinity groups and that are not recorded yet, by the ID of
     /// the group.
     choices: parking_lot::Mutex<BTreeMap<String, StoreChoice>>,
+}
+
+/// What the holder of the update lock leaves to the next one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastUpdate {
+    /// The planner has the stored rules.
+    Finished,
+    /// A write may be incomplete, or its rules may not have reached the planner.
+    Unfinished,
+}
+
+/// A change that has been checked and compiled, but not written yet.
+struct PreparedChange {
+    present: PresentLabels,
+    txn: Txn,
+    summary: ChangeSummary,
+}
+
+/// What the log says about a change.
+struct ChangeSummary {
+    /// The number of rules that were set.
+    set: usize,
+    /// The number of rules that were deleted.
+    deleted: usize,
+    /// The ID of the first of these rules.
+    first: String,
+    /// The number of affinity groups that have changed.
+    groups: usize,
 }
 
 /// The stores of an affinity group before and after a choice of the planner.
@@ -64,7 +91,8 @@ impl RegionLabelOwner {
         wall: Arc<WallClock>,
         requests: mpsc::Sender<Request>,
     ) -> RegionLabelOwner {
-        let (stored, key_mode) = (&records.labels, key_mode(&replicated_config));
+        let stored = &records.labels;
+        let key_mode = key_mode(&replicated_config);
         let present =
             standby.compiled_labels.load().updated(stored.set(), stored.keyspaces(), key_mode, now_ms(&wall));
         let present = present.unwrap_or_else(|error| {
@@ -77,6 +105,7 @@ impl RegionLabelOwner {
         });
         let present = Arc::new(present);
         standby.compiled_labels.store(Arc::clone(&present));
+
         RegionLabelOwner {
             standby,
             keys,
@@ -85,7 +114,7 @@ impl RegionLabelOwner {
             wall,
             requests,
             present: ArcSwap::new(present),
-            is_followed: Mutex::new(true),
+            update_lock: Mutex::new(LastUpdate::Finished),
             choices: parking_lot::Mutex::default(),
         }
     }
@@ -106,6 +135,7 @@ impl RegionLabelOwner {
         if choices.is_empty() {
             return;
         }
+
         let edit = |set: &mut LabelSet, _| {
             choices.iter().for_each(|(group, choice)| set.accept_stores(group, &choice.old, &choice.new));
             Ok(())
@@ -122,32 +152,33 @@ impl RegionLabelOwner {
         loop {
             look.tick().await;
             self.record_choices().await;
-            let is_followed = self.is_followed.lock().await;
+
+            let last_update = self.update_lock.lock().await;
             let is_over = self.present().set.next_end_ms().is_some_and(|end| end <= now_ms(&self.wall));
-            if is_over || !*is_followed {
-                self.follow(is_followed).await;
+            if is_over || *last_update == LastUpdate::Unfinished {
+                self.update_planner(last_update).await;
             }
         }
     }
 
-    /// Lets the planner follow `key-type`, because the rules of keyspaces depend on it.
+    /// Updates the planner if `key-type` has changed, because the rules of keyspaces depend on it.
     pub async fn follow_configuration(&self) {
-        let is_followed = self.is_followed.lock().await;
+        let last_update = self.update_lock.lock().await;
         if self.present().key_mode != key_mode(&self.replicated_config) {
-            self.follow(is_followed).await;
+            self.update_planner(last_update).await;
         }
     }
 
-    /// Lets the planner follow the stored rules with the labels that hold now. If this fails, `maintain`
-    /// tries again.
-    async fn follow(&self, mut is_followed: MutexGuard<'_, bool>) {
-        let was_followed = std::mem::take(&mut *is_followed);
-        let followed = async {
-            let stored = self.read(was_followed).await?;
+    /// Gives the planner the stored rules with the labels that hold now. If this fails, `maintain` tries
+    /// again.
+    async fn update_planner(&self, mut last_update: MutexGuard<'_, LastUpdate>) {
+        let previous = std::mem::replace(&mut *last_update, LastUpdate::Unfinished);
+        let update = async {
+            let stored = self.read(previous).await?;
             self.send_to_planner(compute_in_place(|| self.compile(stored.set(), &stored))?).await
         };
-        match followed.await {
-            Ok(()) => *is_followed = true,
+        match update.await {
+            Ok(()) => *last_update = LastUpdate::Finished,
             Err(error) => warn!(%error, "the label rules have not reached the planner yet"),
         }
     }
@@ -159,27 +190,37 @@ impl RegionLabelOwner {
         author: &Author,
         edit: impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError> + Send + Sync,
     ) -> Result<(), RuleChangeError> {
-        let mut is_followed = self.is_followed.lock().await;
+        let mut last_update = self.update_lock.lock().await;
         for _ in 0..ATTEMPTS_MAX {
-            let stored = self.read(*is_followed).await?;
+            let stored = self.read(*last_update).await?;
             // All of this is one computation, because each takes the other tasks of this thread to another
             // one.
-            let prepared = compute_in_place(|| {
-                let Some(after) = self.edited(stored.set(), &edit)? else { return Ok(None) };
-                let (present, txn) = (self.compile(&after, &stored)?, stored.txn(&self.keys, &after)?);
-                Ok::<_, RuleChangeError>(Some((present, txn, summary(stored.set(), &after))))
-            })?;
-            let Some((present, txn, (set, deleted, first, groups))) = prepared else { return Ok(()) };
-            *is_followed = false;
+            let prepared = compute_in_place(|| self.prepare(&stored, &edit))?;
+            let Some(PreparedChange { present, txn, summary }) = prepared else { return Ok(()) };
+
+            *last_update = LastUpdate::Unfinished;
             if self.writer.write(txn, &[], &author.audit).await? {
-                let (from, caller) = (&author.address, &author.caller);
-                info!(from, caller, set, deleted, first, groups, "label rules changed");
+                summary.log(author);
                 self.send_to_planner(present).await?;
-                *is_followed = true;
+                *last_update = LastUpdate::Finished;
                 return Ok(());
             }
         }
         Err(RuleChangeError::Contended)
+    }
+
+    /// Returns `None` if `edit` changes nothing.
+    fn prepare(
+        &self,
+        stored: &StoredLabels,
+        edit: &impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError>,
+    ) -> Result<Option<PreparedChange>, RuleChangeError> {
+        let Some(after) = self.edited(stored.set(), edit)? else { return Ok(None) };
+        Ok(Some(PreparedChange {
+            present: self.compile(&after, stored)?,
+            txn: stored.txn(&self.keys, &after)?,
+            summary: ChangeSummary::of(stored.set(), &after),
+        }))
     }
 
     /// Edits a copy of the rules and checks it. Returns `None` if nothing has changed.
@@ -194,6 +235,7 @@ impl RegionLabelOwner {
         if after == *before {
             return Ok(None);
         }
+
         let has_encoded_keys =
             matches!(self.replicated_config.now().pd_server.key_type.as_str(), "table" | "txn");
         for rule in after.changed_since(before) {
@@ -208,24 +250,26 @@ impl RegionLabelOwner {
         Ok(Some(after))
     }
 
-    /// Unless the planner follows the rules, a large change may have been interrupted, which is finished
-    /// first.
-    async fn read(&self, is_followed: bool) -> Result<StoredLabels, KvError> {
-        if !is_followed {
+    /// Reads the stored rules. An unfinished update may have left a part of a large change, which is
+    /// completed first.
+    async fn read(&self, last_update: LastUpdate) -> Result<StoredLabels, KvError> {
+        if last_update == LastUpdate::Unfinished {
             self.writer.finish().await?;
         }
         self.standby.labels.read(&self.keys).await
     }
 
     fn compile(&self, set: &LabelSet, stored: &StoredLabels) -> Result<PresentLabels, LabelsOverlap> {
-        let (key_mode, now_ms) = (key_mode(&self.replicated_config), now_ms(&self.wall));
+        let key_mode = key_mode(&self.replicated_config);
+        let now_ms = now_ms(&self.wall);
         self.present().updated(set, stored.keyspaces(), key_mode, now_ms)
     }
 
     async fn send_to_planner(&self, present: PresentLabels) -> Result<(), RuleChangeError> {
         let labels = Arc::clone(&present.compiled);
-        let follow = move |planner: &mut Planner, now: Time| planner.handle_labels(now, labels);
-        requests::plan(&self.requests, follow).await?;
+        let replace = move |planner: &mut Planner, now: Time| planner.handle_labels(now, labels);
+        requests::plan(&self.requests, replace).await?;
+
         let present = Arc::new(present);
         self.standby.compiled_labels.store(Arc::clone(&present));
         let replaced = self.present.swap(present);
@@ -244,19 +288,19 @@ impl Cluster {
     /// Gives the keys of a stored keyspace their label rule. One update covers all keyspaces that wait for
     /// it, so that changes of label rules do not queue behind an update for each.
     pub(crate) async fn label_keyspace(&self, id: u32) {
-        let is_followed = self.labels.is_followed.lock().await;
-        if !*is_followed || !self.labels.present().keyspaces.contains(&id) {
-            self.labels.follow(is_followed).await;
+        let last_update = self.labels.update_lock.lock().await;
+        if *last_update == LastUpdate::Unfinished || !self.labels.present().keyspaces.contains(&id) {
+            self.labels.update_planner(last_update).await;
         }
     }
 
     /// Updates the label rules of all keyspaces. Call it after a keyspace was removed.
     pub(crate) async fn follow_keyspaces(&self) {
-        self.labels.follow(self.labels.is_followed.lock().await).await;
+        self.labels.update_planner(self.labels.update_lock.lock().await).await;
     }
 
     /// Changes label rules and affinity groups, all or none. Returns once the change is durable and the
-    /// planner follows it. `edit` gets the time at which new TTLs start, in ms since 1970, and may run more
+    /// planner has it. `edit` gets the time at which new TTLs start, in ms since 1970, and may run more
     /// than once.
     pub async fn change_region_labels(
         &self,
@@ -279,11 +323,23 @@ pub(super) fn key_mode(replicated_config: &ReplicatedConfig) -> KeyMode {
     KeyMode::of_key_type(&replicated_config.now().pd_server.key_type)
 }
 
-/// The numbers of rules that were set and deleted, the ID of the first one, and the number of changed
-/// affinity groups.
-fn summary(before: &LabelSet, after: &LabelSet) -> (usize, usize, String, usize) {
-    let set: Vec<_> = after.changed_since(before).map(|rule| &rule.id).collect();
-    let deleted: Vec<_> = before.missing_in(after).collect();
-    let first = set.first().or(deleted.first()).map_or("", |id| id.as_str());
-    (set.len(), deleted.len(), first.to_owned(), after.groups_changed_since(before).count())
+impl ChangeSummary {
+    fn of(before: &LabelSet, after: &LabelSet) -> Self {
+        let set: Vec<_> = after.changed_since(before).map(|rule| &rule.id).collect();
+        let deleted: Vec<_> = before.missing_in(after).collect();
+        let first = set.first().or(deleted.first()).map_or("", |id| id.as_str());
+        Self {
+            set: set.len(),
+            deleted: deleted.len(),
+            first: first.to_owned(),
+            groups: after.groups_changed_since(before).count(),
+        }
+    }
+
+    fn log(self, author: &Author) {
+        let Self { set, deleted, first, groups } = self;
+        let from = &author.address;
+        let caller = &author.caller;
+        info!(from, caller, set, deleted, first, groups, "label rules changed");
+    }
 }

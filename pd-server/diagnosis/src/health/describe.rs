@@ -17,11 +17,18 @@ pub struct Description {
 }
 
 pub fn describe(finding: &Finding) -> Description {
-    let (regions, stores, because) = (count(finding.count, "region"), stores(finding), because(finding));
-    let one = finding.count == 1;
-    let (is, has, s) = if one { ("is", "has", "s") } else { ("are", "have", "") };
+    let regions = count(finding.count, "region");
+    let stores = stores(finding);
+    let because = because(finding);
     let reason = finding.reason.as_ref().map_or(String::new(), |reason| format!(": {reason}"));
     let outage = finding.outage.as_ref().map(Outage::words);
+
+    let one = finding.count == 1;
+    let is = if one { "is" } else { "are" };
+    let has = if one { "has" } else { "have" };
+    let s = if one { "s" } else { "" };
+    let disk = if one { "its disk" } else { "the fullest disk" };
+
     let mut next = Vec::new();
     let (code, summary) = match finding.kind {
         FindingKind::Region(RegionProblem::NoQuorum) => {
@@ -52,6 +59,7 @@ pub fn describe(finding: &Finding) -> Description {
             Code::RegionSilent,
             format!("{regions} {has} not been reported by a leader and may be unavailable"),
         ),
+
         FindingKind::StoreSilent(StoreProblem::Disconnected) => {
             (Code::StoreDisconnected, outage.unwrap_or_else(|| format!("{stores} {is} disconnected")))
         }
@@ -64,7 +72,7 @@ pub fn describe(finding: &Finding) -> Description {
         }
         FindingKind::Full { used_per_mille } => {
             next.push("pd-ctl -o table store".to_owned());
-            let (disk, used) = (if one { "its disk" } else { "the fullest disk" }, percent(used_per_mille));
+            let used = percent(used_per_mille);
             let reserve = "TiKV reserves 5 % and at least 5 GiB";
             (
                 Code::StoreFull,
@@ -75,6 +83,7 @@ pub fn describe(finding: &Finding) -> Description {
             let up_to = if one { "" } else { "up to " };
             (Code::StoreFlapping, format!("{stores} failed {up_to}{failures} times in the last hour"))
         }
+
         FindingKind::DrainBlocked => {
             let left = count(finding.count, "replica");
             let size = finding.bytes.map_or(String::new(), |size| format!(" ({})", bytes(size)));
@@ -95,6 +104,7 @@ pub fn describe(finding: &Finding) -> Description {
             };
             (Code::RuleUnsatisfiable, summary)
         }
+
         FindingKind::Halted => (
             Code::SchedulingHalted,
             "scheduling is halted, so nothing is repaired, balanced or split".to_owned(),
@@ -111,6 +121,7 @@ pub fn describe(finding: &Finding) -> Description {
             };
             (Code::SchedulingHalted, format!("lost replicas are not replaced{reason}"))
         }
+
         FindingKind::LeadersEvicted => (
             Code::LeadersEvicted,
             format!("leaders have no store to go to, because evict-leader-scheduler names {stores}"),
@@ -120,7 +131,6 @@ pub fn describe(finding: &Finding) -> Description {
             format!("evict-leader-scheduler has kept all leaders off {stores} for over an hour"),
         ),
         FindingKind::LowSpace { used_per_mille, limit_per_mille } => {
-            let disk = if one { "its disk" } else { "the fullest disk" };
             let usage =
                 format!("is {} full, and the limit is {}", percent(used_per_mille), percent(limit_per_mille));
             (Code::StoreLowSpace, format!("{stores} {is} too full for new replicas: {disk} {usage}"))
@@ -133,6 +143,7 @@ pub fn describe(finding: &Finding) -> Description {
             Code::StoreSaturated,
             format!("the reads that {stores} served did not rise with the load, so PD keeps some reads away"),
         ),
+
         FindingKind::Crowded => (
             Code::RegionCrowded,
             format!("{regions} {has} several replicas in one zone, although another zone has room{reason}"),

@@ -1,5 +1,6 @@
 //! Collects the state of this member, and its view of the other members.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures::future::join_all;
@@ -7,8 +8,9 @@ use pd_kv::PD_GROUP;
 use pd_kv::keys::Keys;
 use pd_kv::state::Phase;
 use pd_kv::wall_clock::now_ms;
+use pd_member::pd::Pd;
 use pd_member::{MemberId, MemberState, responds};
-use pd_records::gc;
+use pd_records::gc::{self, GcBarrier};
 use tls::Tls;
 
 use super::maintenance::HoldsInForce;
@@ -28,62 +30,52 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     let has_leader = pd.leadership.has_leader();
     let serves = pd.leadership.check().is_ok();
     let cluster_id = Some(pd.cluster_id()).filter(|id| *id != 0);
+
     let own = pd.members.own();
     let mut others = pd.members.states();
     let is_learner = others.iter().any(|it| it.member.id == own.id && !it.votes());
     others.retain(|other| other.member.id != own.id);
-    let mut stalled = pd.raft.stalled_members(PD_GROUP);
-    stalled.extend(pd.raft.is_stalled().then_some(own.id.0));
-    let stalled =
-        stalled.into_iter().filter_map(|id| pd.members.get(MemberId(id))).map(|it| it.name).collect();
+    let stalled = stalled_members(pd, own.id);
+
     let asked = async {
         if !has_leader {
             ask_whether_they_run(&pd.config.tls, &mut others).await;
         }
     };
-    let gc_need = async {
-        match cluster_id.filter(|_| serves) {
-            Some(id) => monitor.gc_needs.oldest(&pd.kv, id, now_ms()).await,
-            None => None,
-        }
-    };
-    let standing_safe_point = async {
-        let keys = Keys::new(cluster_id.filter(|_| serves)?);
-        pd.kv.read_for_display(WAIT_MAX, move |kv| gc::standing_safe_point(kv, &keys)).await.ok()?
-    };
-    let unconfirmed_barrier = async {
-        let (keys, now_s) = (Keys::new(cluster_id.filter(|_| serves)?), (now_ms() / 1_000).cast_signed());
-        pd.kv
-            .read_for_display(WAIT_MAX, move |kv| Ok(gc::unconfirmed_barrier(kv, &keys, now_s)))
-            .await
-            .ok()?
-    };
+    // Only a leader that serves looks at the state of GC.
+    let served_id = cluster_id.filter(|_| serves);
+    let gc_need = async { monitor.gc_needs.oldest(&pd.kv, served_id?, now_ms()).await };
     let (bootstrapped, (), gc_need, standing_safe_point, unconfirmed_barrier, switch) = tokio::join!(
         bootstrapped(monitor, cluster_id),
         asked,
         gc_need,
-        standing_safe_point,
-        unconfirmed_barrier,
+        standing_safe_point(pd, served_id),
+        unconfirmed_barrier(pd, served_id),
         pd.migration.progress()
     );
+
     let ahead_ms = pd.clock.unguarded_ms().saturating_sub(pd.clock.now_ms());
     let counters = pd.tso.counters();
     let newest_ms = counters.physical_ms.load(Relaxed).max(counters.first_ms.load(Relaxed));
+
     let directory = pd.members.directory();
     let identities =
         directory.handshakes().into_values().map(|met| met.identity).chain([directory.identity()]);
-    let parts = identities.map(|it| {
-        let security =
+    let mut security = BTreeMap::new();
+    let mut installations = BTreeMap::new();
+    for it in identities {
+        let protection =
             MemberSecurity::new(it.allows_plain_text, &it.tls_problem).with_open_access(it.open_access);
+        security.insert(it.name.clone(), protection);
         let installation = Installation {
             file_mistakes: it.file_mistakes,
             stray_tikv_pd: it.stray_tikv_pd,
             backup_problem: it.backup_problem,
             encrypts: it.encrypts,
         };
-        ((it.name.clone(), security), (it.name, installation))
-    });
-    let (security, installations) = parts.unzip();
+        installations.insert(it.name, installation);
+    }
+
     // Reads the clock only once, so that the reported time at which the clock catches up with the timestamps
     // is exact.
     let as_of_ms = now_ms();
@@ -132,6 +124,24 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         },
         switch,
     }
+}
+
+/// The names of the members whose log or state machine is stalled.
+fn stalled_members(pd: &Pd, own: MemberId) -> Vec<String> {
+    let mut stalled = pd.raft.stalled_members(PD_GROUP);
+    stalled.extend(pd.raft.is_stalled().then_some(own.0));
+    stalled.into_iter().filter_map(|id| pd.members.get(MemberId(id))).map(|it| it.name).collect()
+}
+
+async fn standing_safe_point(pd: &Pd, cluster_id: Option<u64>) -> Option<u64> {
+    let keys = Keys::new(cluster_id?);
+    pd.kv.read_for_display(WAIT_MAX, move |kv| gc::standing_safe_point(kv, &keys)).await.ok()?
+}
+
+async fn unconfirmed_barrier(pd: &Pd, cluster_id: Option<u64>) -> Option<GcBarrier> {
+    let keys = Keys::new(cluster_id?);
+    let now_s = (now_ms() / 1_000).cast_signed();
+    pd.kv.read_for_display(WAIT_MAX, move |kv| Ok(gc::unconfirmed_barrier(kv, &keys, now_s))).await.ok()?
 }
 
 /// Asks the other members whether they run, because there is no leader that knows. This shows which members

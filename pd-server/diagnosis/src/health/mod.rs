@@ -52,7 +52,7 @@ use pd_kv::keys::Keys;
 use pd_kv::term::Term;
 use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
-use scheduler::{KeyMap, MapRequest, Planner, RegionId, Survey};
+use scheduler::{KeyMap, MapRequest, Planner, RegionId, Serving, Survey, SurveyInput};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -114,6 +114,15 @@ struct Surveyed {
     made: Instant,
     took: Duration,
     maps: Vec<(MapRequest, Arc<KeyMap>)>,
+}
+
+/// What a survey needs from the owner of the planner.
+struct PlannerFacts {
+    input: SurveyInput,
+    work: WorkFacts,
+    serving: Serving,
+    /// Has only the fields that do not depend on the survey.
+    part: ClusterPart,
 }
 
 /// Marks that a question to the planner waits for its response. The mark is removed on drop, however the task
@@ -386,42 +395,16 @@ impl HealthMonitor {
             *self.surveyed.lock() = None;
             return;
         };
+
         let owed = PendingResponse::since_now(&self.asked);
-        let ask = async {
-            let question = |planner: &mut Planner, now| {
-                let serving = planner.serving(now);
-                let part = ClusterPart {
-                    max_store_down_ms: planner.config().max_store_down_time_ms,
-                    has_hidden_absence: serving.has_hidden_absence(),
-                    lacks_stores: !planner.short_rules(now).is_empty(),
-                    ..ClusterPart::default()
-                };
-                (planner.survey_input(now), WorkFacts::ask(planner, now), serving, part)
-            };
-            let (input, facts, serving, part) = cluster.plan(question).await.ok()?;
-            let connected = input.stores.iter().filter(|it| it.status.health.sends_heartbeats());
-            let connected: Vec<u64> = connected.map(|it| it.store.0).collect();
-            let mut blocking_replacement = cluster.stores_blocking_replacement();
-            blocking_replacement.retain(|store| !connected.contains(store));
-            let resolved = cluster.min_resolved(connected).await.ok()?;
-            Some((
-                input,
-                facts,
-                serving,
-                ClusterPart {
-                    resolved: resolved.by_store.into_iter().collect(),
-                    blocking_replacement,
-                    ..part
-                },
-            ))
-        };
-        let input = tokio::select! {
-            input = ask => input,
+        let facts = tokio::select! {
+            facts = ask_planner(&cluster) => facts,
             // If the planner hangs until its leader term is over, it does not delay a later term.
             () = session.ended() => return,
         };
         drop(owed);
-        let Some((input, facts, serving, asked)) = input else { return };
+        let Some(PlannerFacts { input, work, serving, part }) = facts else { return };
+
         let kept = self
             .surveyed
             .lock()
@@ -431,8 +414,10 @@ impl HealthMonitor {
         let new =
             || (Arc::new(Mutex::new(Survey::new(cluster.regions().reported().clone()))), Repairs::default());
         let (survey, mut repairs) = kept.unwrap_or_else(new);
-        let work = facts.work(&input, &mut repairs);
-        let (at, wall_ms_at) = (input.at, now_ms());
+        let work = work.work(&input, &mut repairs);
+        let at = input.at;
+        let wall_ms_at = now_ms();
+
         let worked = Arc::clone(&survey);
         let looked = self.pd.limits.low_priority().spawn_blocking(move || {
             let mut survey = worked.lock();
@@ -440,54 +425,72 @@ impl HealthMonitor {
             survey.refresh(input);
             (survey.health(), serving.partition(), began.elapsed())
         });
-        match looked.await {
-            Ok((health, partition, took)) => {
-                let without_tombstone =
-                    cluster.stores().table.values().filter_map(|r| FailedTombstone::of(r)).collect();
-                let unreached = cluster.reach().reported();
-                let labels = cluster.region_labels();
-                // Imports and restores deny scheduling for a limited time, which needs nobody's attention.
-                let expires = |id: &str| {
-                    labels
-                        .set
-                        .rule(id)
-                        .is_some_and(|rule| rule.labels.iter().all(|label| !label.ttl.is_empty()))
-                };
-                let denying = labels.compiled.limiting_rules().into_iter().filter(|rule| !expires(&rule.id));
-                let schedule_denied = denying.map(|rule| rule.id.clone()).collect();
-                let part = ClusterPart {
-                    health,
-                    at,
-                    wall_ms_at,
-                    without_tombstone,
-                    unreached,
-                    partition,
-                    schedule_denied,
-                    dr_status: cluster.dr_status(),
-                    is_recovering: cluster.is_recovering(),
-                    filling: filling_stores::find(&cluster),
-                    // A shadow moves nothing itself.
-                    work: if self.pd.shadow.is_some() { Vec::new() } else { work },
-                    ..asked
-                };
-                let made = Instant::now();
-                *self.surveyed.lock() = Some(Surveyed {
-                    term: session.term,
-                    survey,
-                    part,
-                    repairs,
-                    made,
-                    took,
-                    maps: Vec::new(),
-                });
-            }
+        let (health, partition, took) = match looked.await {
+            Ok(result) => result,
             Err(error) => {
                 warn!(%error, "the survey of the cluster failed");
                 // The survey is incomplete, so the next one starts from the beginning.
                 *self.surveyed.lock() = None;
+                return;
             }
-        }
+        };
+
+        let without_tombstone =
+            cluster.stores().table.values().filter_map(|r| FailedTombstone::of(r)).collect();
+        let part = ClusterPart {
+            health,
+            at,
+            wall_ms_at,
+            without_tombstone,
+            unreached: cluster.reach().reported(),
+            partition,
+            schedule_denied: lasting_denials(&cluster),
+            dr_status: cluster.dr_status(),
+            is_recovering: cluster.is_recovering(),
+            filling: filling_stores::find(&cluster),
+            // A shadow moves nothing itself.
+            work: if self.pd.shadow.is_some() { Vec::new() } else { work },
+            ..part
+        };
+        let made = Instant::now();
+        *self.surveyed.lock() =
+            Some(Surveyed { term: session.term, survey, part, repairs, made, took, maps: Vec::new() });
     }
+}
+
+/// Returns `None` if the owner does not respond, because its leader term is over.
+async fn ask_planner(cluster: &Cluster) -> Option<PlannerFacts> {
+    let question = |planner: &mut Planner, now| {
+        let serving = planner.serving(now);
+        let part = ClusterPart {
+            max_store_down_ms: planner.config().max_store_down_time_ms,
+            has_hidden_absence: serving.has_hidden_absence(),
+            lacks_stores: !planner.short_rules(now).is_empty(),
+            ..ClusterPart::default()
+        };
+        PlannerFacts { input: planner.survey_input(now), work: WorkFacts::ask(planner, now), serving, part }
+    };
+    let mut facts = cluster.plan(question).await.ok()?;
+
+    let connected = facts.input.stores.iter().filter(|it| it.status.health.sends_heartbeats());
+    let connected: Vec<u64> = connected.map(|it| it.store.0).collect();
+    facts.part.blocking_replacement = cluster.stores_blocking_replacement();
+    facts.part.blocking_replacement.retain(|store| !connected.contains(store));
+
+    let resolved = cluster.min_resolved(connected).await.ok()?;
+    facts.part.resolved = resolved.by_store.into_iter().collect();
+    Some(facts)
+}
+
+/// The IDs of the label rules that deny scheduling and do not expire. Imports and restores deny it for a
+/// limited time, which needs nobody's attention.
+fn lasting_denials(cluster: &Cluster) -> Vec<String> {
+    let labels = cluster.region_labels();
+    let expires = |id: &str| {
+        labels.set.rule(id).is_some_and(|rule| rule.labels.iter().all(|label| !label.ttl.is_empty()))
+    };
+    let denying = labels.compiled.limiting_rules().into_iter().filter(|rule| !expires(&rule.id));
+    denying.map(|rule| rule.id.clone()).collect()
 }
 
 #[cfg(test)]

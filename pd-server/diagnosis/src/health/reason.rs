@@ -14,7 +14,7 @@ const SHOW_RECOVERY: &str = "pd-ctl unsafe remove-failed-stores show";
 
 /// A refusal as a line.
 pub fn reason(refusal: &Refusal) -> Reason {
-    let (number, limit) = numbers(refusal);
+    let Numbers { number, limit } = numbers(refusal);
     Reason {
         text: refusal.to_string(),
         kind: Some(refusal.kind().to_string()),
@@ -25,8 +25,13 @@ pub fn reason(refusal: &Refusal) -> Reason {
     }
 }
 
-/// The deciding number and its limit.
-fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
+/// The deciding number of a refusal, and its limit.
+struct Numbers {
+    number: Option<u64>,
+    limit: Option<u64>,
+}
+
+fn numbers(refusal: &Refusal) -> Numbers {
     let (number, limit) = match refusal {
         Refusal::LowSpace { used_per_mille, limit_per_mille, .. }
         | Refusal::DiskReserve { used_per_mille, limit_per_mille, .. } => (*used_per_mille, *limit_per_mille),
@@ -45,10 +50,12 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         Refusal::NotPrepared { reported, known, .. } => (*known, *reported),
         Refusal::StaleTerm { given, known, .. } => (*given, *known),
         Refusal::TooLargeToMove { size_mib, limit_mib, .. } => (*size_mib, *limit_mib),
-        Refusal::StoreSilent { silent_ms, .. } => return (Some(*silent_ms), None),
+
+        Refusal::StoreSilent { silent_ms, .. } => return Numbers { number: Some(*silent_ms), limit: None },
         Refusal::TimesOut { times, .. } | Refusal::KeepsCrashing { times, .. } => {
-            return (Some(*times), None);
+            return Numbers { number: Some(*times), limit: None };
         }
+
         Refusal::UnknownRegion(_)
         | Refusal::UnknownStore(_)
         | Refusal::BadReport { .. }
@@ -96,14 +103,14 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::LacksLabel { .. }
         | Refusal::ScatterQueued(_)
         | Refusal::NoLeaderTarget(_)
-        | Refusal::BadRequest(_) => return (None, None),
+        | Refusal::BadRequest(_) => return Numbers { number: None, limit: None },
     };
-    (Some(number), Some(limit))
+    Numbers { number: Some(number), limit: Some(limit) }
 }
 
 /// The store or Region that the refusal is about.
 fn about(refusal: &Refusal) -> Option<Subject> {
-    let (store, region) = match refusal {
+    match refusal {
         Refusal::UnknownStore(store)
         | Refusal::HoldsReplica(store)
         | Refusal::HoldsNoReplica(store)
@@ -135,7 +142,8 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::AboveTarget(store)
         | Refusal::BelowTarget(store)
         | Refusal::LacksLabel { store, .. }
-        | Refusal::NotPrepared { store, .. } => (Some(*store), None),
+        | Refusal::NotPrepared { store, .. } => Some(Subject::Store(store.0)),
+
         Refusal::UnknownRegion(region)
         | Refusal::OperatorRuns(region)
         | Refusal::NoOperator(region)
@@ -156,7 +164,8 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::Resting { region, .. }
         | Refusal::TooLargeToMove { region, .. }
         | Refusal::ScatterQueued(region)
-        | Refusal::TimesOut { region, .. } => (None, Some(*region)),
+        | Refusal::TimesOut { region, .. } => Some(Subject::Region(region.0)),
+
         Refusal::Halted
         | Refusal::Shadow(_)
         | Refusal::SwitchedOff(_)
@@ -170,9 +179,8 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::NotVoter(_)
         | Refusal::TooFewStores(_)
         | Refusal::Full { .. }
-        | Refusal::BadRequest(_) => (None, None),
-    };
-    store.map(|store| Subject::Store(store.0)).or(region.map(|region| Subject::Region(region.0)))
+        | Refusal::BadRequest(_) => None,
+    }
 }
 
 /// Commands that remove the reason for a refusal.

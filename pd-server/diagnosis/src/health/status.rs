@@ -48,59 +48,7 @@ const SHADOW_AGE_MS_MAX: u64 = 30_000;
 /// Computes the health status. `cluster` is set on a leader that may respond, once the cluster is
 /// bootstrapped.
 pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Health {
-    let mut found = lead(member);
-    found.extend(begun(member));
-    found.extend(stuck(cluster, member));
-    if let Some(cut_off) = availability::cut_off(member) {
-        // The stores only look as if they were down.
-        found.push(cut_off);
-    } else if let Some(cluster) = cluster {
-        found.extend(learning(cluster));
-        // A shadow copies the exact time of each heartbeat, even of those before its start.
-        let exact = |check: Check| Check {
-            since_latest_ms: check.since_latest_ms.filter(|_| member.shadow.is_none()),
-            ..check
-        };
-        found.extend(findings::checks(cluster).map(exact));
-        found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
-        found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
-        let replacement = replacements::check(&cluster.blocking_replacement, &found);
-        found.extend(replacement);
-        found.extend(broken_links::checks(&cluster.partition, member.as_of_ms));
-        found.extend(filling_stores::check(&cluster.filling));
-        found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));
-        maintenance::apply(&mut found, &member.holds, member.as_of_ms);
-        found.extend(schedule_denied::check(&cluster.schedule_denied));
-        found.extend(cluster.dr_status.iter().flat_map(|it| dr_auto_sync::checks(it, cluster.wall_ms_at)));
-    } else if member.serves && member.bootstrapped != Some(false) {
-        let summary = "the leader has no data about regions and stores yet".to_owned();
-        found.push(single(Code::Learning, summary, "pd-ctl health"));
-    }
-    if member.serves {
-        found.extend(second_group(member));
-        found.extend(member.unconfirmed_barrier.as_ref().map(garbage::unconfirmed));
-        found.extend(others(member));
-        found.extend(timestamps(member));
-        found.extend(availability::paused(member));
-        found.extend(availability::failed_transfers(member));
-        found.extend(super::quota::check(member));
-        found.extend(settings(member));
-        found.extend(garbage::checks(member.gc_need.as_ref(), member.standing_safe_point, member.as_of_ms));
-    } else if found.is_empty() {
-        let leader = member.leader.as_deref().unwrap_or("the leader");
-        let summary = format!("this is only {}'s view, because it could not reach {leader}", member.name);
-        // This command works without a leader.
-        found.push(single(Code::OneMembersView, summary, "pd-ctl health"));
-    }
-    found.extend(stalled(member));
-    found.extend(full_disks(member));
-    found.extend(wrong_urls(member));
-    found.extend(availability::dns(member));
-    found.extend(security::checks(&member.security));
-    found.extend(installation::checks(member));
-    found.extend(clock(member));
-    found.extend(outdated_shadow(member));
-    found.extend(switch::check(member));
+    let mut found = all_checks(cluster, member);
     // A restart would not help a leader that waits for the old etcd.
     if found.iter().any(|check| check.code == Code::SwitchBlocked) {
         found.retain(|check| check.code != Code::NoTimestamps);
@@ -109,6 +57,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found = vec![stopped];
     }
     found.sort_by_key(|check| (check.severity, member.holds.is_planned(check), check.code));
+
     let health = Health {
         verdict: Severity::Ok,
         as_of_ms: member.as_of_ms,
@@ -131,9 +80,77 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         muted: Vec::new(),
         shadow: member.shadow.clone(),
     };
+
     let mut health = mutes::apply(health, &member.mutes);
     headlines::fill(&mut health.checks);
     health
+}
+
+fn all_checks(cluster: Option<&ClusterPart>, member: &MemberPart) -> Vec<Check> {
+    let mut found = lead(member);
+    found.extend(begun(member));
+    found.extend(stuck(cluster, member));
+
+    if let Some(cut_off) = availability::cut_off(member) {
+        // The stores only look as if they were down.
+        found.push(cut_off);
+    } else if let Some(cluster) = cluster {
+        add_cluster_checks(&mut found, cluster, member);
+    } else if member.serves && member.bootstrapped != Some(false) {
+        let summary = "the leader has no data about regions and stores yet".to_owned();
+        found.push(single(Code::Learning, summary, "pd-ctl health"));
+    }
+
+    if member.serves {
+        found.extend(second_group(member));
+        found.extend(member.unconfirmed_barrier.as_ref().map(garbage::unconfirmed));
+        found.extend(others(member));
+        found.extend(timestamps(member));
+        found.extend(availability::paused(member));
+        found.extend(availability::failed_transfers(member));
+        found.extend(super::quota::check(member));
+        found.extend(settings(member));
+        found.extend(garbage::checks(member.gc_need.as_ref(), member.standing_safe_point, member.as_of_ms));
+    } else if found.is_empty() {
+        let leader = member.leader.as_deref().unwrap_or("the leader");
+        let summary = format!("this is only {}'s view, because it could not reach {leader}", member.name);
+        // This command works without a leader.
+        found.push(single(Code::OneMembersView, summary, "pd-ctl health"));
+    }
+
+    found.extend(stalled(member));
+    found.extend(full_disks(member));
+    found.extend(wrong_urls(member));
+    found.extend(availability::dns(member));
+    found.extend(security::checks(&member.security));
+    found.extend(installation::checks(member));
+    found.extend(clock(member));
+    found.extend(outdated_shadow(member));
+    found.extend(switch::check(member));
+    found
+}
+
+/// Adds the checks of Regions and stores. Some of them depend on those that `found` already has.
+fn add_cluster_checks(found: &mut Vec<Check>, cluster: &ClusterPart, member: &MemberPart) {
+    found.extend(learning(cluster));
+    // A shadow copies the exact time of each heartbeat, even of those before its start.
+    let exact = |check: Check| Check {
+        since_latest_ms: check.since_latest_ms.filter(|_| member.shadow.is_none()),
+        ..check
+    };
+    found.extend(findings::checks(cluster).map(exact));
+
+    found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
+    found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
+    let replacement = replacements::check(&cluster.blocking_replacement, found);
+    found.extend(replacement);
+    found.extend(broken_links::checks(&cluster.partition, member.as_of_ms));
+    found.extend(filling_stores::check(&cluster.filling));
+    found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));
+
+    maintenance::apply(found, &member.holds, member.as_of_ms);
+    found.extend(schedule_denied::check(&cluster.schedule_denied));
+    found.extend(cluster.dr_status.iter().flat_map(|it| dr_auto_sync::checks(it, cluster.wall_ms_at)));
 }
 
 /// The survey assumes that all replicas work, so its result only holds while no Region or store has a

@@ -8,10 +8,16 @@ use super::parts::MemberPart;
 
 /// The check of a switch that is under way.
 pub(super) fn check(member: &MemberPart) -> Option<Check> {
+    match &member.switch.trouble {
+        Some(trouble) => trouble_check(trouble, member),
+        None => progress_check(member),
+    }
+}
+
+fn trouble_check(trouble: &Trouble, member: &MemberPart) -> Option<Check> {
     let progress = &member.switch;
-    let names: Vec<&str> = progress.unreplaced.iter().map(|member| member.name.as_str()).collect();
-    let (code, summary) = match &progress.trouble {
-        Some(Trouble::Blocked { names, is_in_place: false }) if !progress.old_etcd_serves => (
+    let (code, summary) = match trouble {
+        Trouble::Blocked { names, is_in_place: false } if !progress.old_etcd_serves => (
             Code::SwitchBlocked,
             format!(
                 "tikv/pd does not respond, and this group has not seen it stop, so it may have had the cluster back; start it on {}. \
@@ -19,7 +25,7 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
                 names.join(", ")
             ),
         ),
-        Some(Trouble::Blocked { names, is_in_place }) => {
+        Trouble::Blocked { names, is_in_place } => {
             let program = if *is_in_place { "this program" } else { "tikv/pd" };
             // The members whose files are still missing must be no quorum.
             let enough = match names.len().saturating_sub(progress.old_group.len() / 2) {
@@ -34,7 +40,7 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
             );
             (Code::SwitchBlocked, summary)
         }
-        Some(Trouble::Survivors(names)) => (
+        Trouble::Survivors(names) => (
             Code::SwitchBlocked,
             format!(
                 "the old etcd has no quorum, but its newest keys are on members that still run tikv/pd; stop it there, and \
@@ -42,7 +48,7 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
                 names.join(", ")
             ),
         ),
-        Some(Trouble::NotSeenToStop(names)) => (
+        Trouble::NotSeenToStop(names) => (
             Code::SwitchUnfinished,
             format!(
                 "this group has not seen tikv/pd stop on {}, so a new leader would not serve. Stop it there. If those \
@@ -51,38 +57,40 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
                 member.address
             ),
         ),
-        Some(Trouble::TwoEtcds(url)) => (
+        Trouble::TwoEtcds(url) => (
             Code::TwoEtcds,
             format!("the etcd of tikv/pd serves again at {url}, beside this group; stop every tikv/pd"),
         ),
-        Some(Trouble::Frozen(url)) => (
+        Trouble::Frozen(url) => (
             Code::SwitchUnfinished,
             format!("tikv/pd still runs at {url}, where it rejects all writes; stop its members"),
         ),
-        Some(Trouble::Returned) => return None,
-        // After the seal, the way back needs a leader, so only the advice for a missing leader helps.
-        None if progress.old_etcd_serves && !progress.is_sealed && member.leader.is_none() => {
-            let summary =
-                "the switch has no leader; start this program on the replaced members, or go back".to_owned();
-            return Some(single(
-                Code::SwitchUnfinished,
-                summary,
-                format!("pd-ctl adopt --abandon {}", member.address),
-            ));
-        }
-        None if names.is_empty() || member.leader.is_none() => return None,
-        None => {
-            let remedy = match progress.old_etcd_serves {
-                true => "replace one at a time",
-                false => "replace the rest now, or keep them stopped, because etcd's clients hang there",
-            };
-            (
-                Code::SwitchUnfinished,
-                format!("not replaced yet: {}; {remedy}{}", names.join(", "), risk(member)),
-            )
-        }
+        Trouble::Returned => return None,
     };
     Some(single(code, summary, "pd-ctl health"))
+}
+
+/// The check of a switch that has no trouble, but is not finished.
+fn progress_check(member: &MemberPart) -> Option<Check> {
+    let progress = &member.switch;
+    // After the seal, the way back needs a leader, so only the advice for a missing leader helps.
+    if progress.old_etcd_serves && !progress.is_sealed && member.leader.is_none() {
+        let summary =
+            "the switch has no leader; start this program on the replaced members, or go back".to_owned();
+        let abandon = format!("pd-ctl adopt --abandon {}", member.address);
+        return Some(single(Code::SwitchUnfinished, summary, abandon));
+    }
+    if progress.unreplaced.is_empty() || member.leader.is_none() {
+        return None;
+    }
+
+    let names: Vec<&str> = progress.unreplaced.iter().map(|member| member.name.as_str()).collect();
+    let remedy = match progress.old_etcd_serves {
+        true => "replace one at a time",
+        false => "replace the rest now, or keep them stopped, because etcd's clients hang there",
+    };
+    let summary = format!("not replaced yet: {}; {remedy}{}", names.join(", "), risk(member));
+    Some(single(Code::SwitchUnfinished, summary, "pd-ctl health"))
 }
 
 /// A sentence to append if one more failure would stop timestamps or etcd's API.

@@ -90,45 +90,35 @@ impl Clock {
 /// Explains the state of a Region. `wall_ms` is the current wall time, in ms since 1970.
 pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
     let RegionFacts { now, explanation, fit, merge_obstacles, broken_links, max_store_down_ms } = facts;
-    let lost = Some(fit.voters()).filter(|voters| !voters.has_majority);
     let clock = Clock { now, wall_ms };
     let id = view.meta.id;
-    let unhealthy = |p: &&PeerFit| p.health.state() != PeerState::Healthy;
+
+    let lost = Some(fit.voters()).filter(|voters| !voters.has_majority);
     // Without a majority it is clear why no leader reports the Region.
     let leader = fit.peers().iter().find(|p| p.health.leads).filter(|_| lost.is_none());
     let silent_ms = leader.and_then(|leader| leaderless_ms(view.last_heartbeat, &leader.health.store, now));
-    let mut lines: Vec<Reason> = silent_ms.map(silent_line).into_iter().collect();
-    lines.extend(
-        broken_links.iter().map(|it| Reason { text: broken_links::describe(it), ..Reason::default() }),
-    );
-    let replaced = replaced(lost.as_ref(), max_store_down_ms);
-    lines.extend(fit.peers().iter().filter_map(|p| peer::line(p, now, &replaced)));
-    // Without a majority the planner's reasons do not matter.
-    let is_about_the_rule =
-        |refusal: &&Refusal| matches!(refusal, Refusal::TooFewStores(it) if it.isolation_level.is_some());
-    // If the locations that a rule allows are too few, a line for each store adds nothing.
-    let refusals =
-        explanation.now.iter().find(is_about_the_rule).map_or(&explanation.now[..], std::slice::from_ref);
-    lines.extend(refusals.iter().filter(|_| lost.is_none()).map(reason));
+    let unhealthy = |p: &&PeerFit| p.health.state() != PeerState::Healthy;
     let healthy = explanation.is_healthy
         && silent_ms.is_none()
         && broken_links.is_empty()
         && !fit.peers().iter().any(|p| unhealthy(&p));
-    let voters = view.meta.peers.iter().filter(|p| p.role == PeerRole::Voter).count();
+
+    let mut lines: Vec<Reason> = silent_ms.map(silent_line).into_iter().collect();
+    lines.extend(
+        broken_links.iter().map(|it| Reason { text: broken_links::describe(it), ..Reason::default() }),
+    );
+    let replacement = replacement(lost.as_ref(), max_store_down_ms);
+    lines.extend(fit.peers().iter().filter_map(|p| peer::line(p, now, &replacement)));
+
     let mut next: Vec<String> =
         fit.peers().iter().filter(unhealthy).map(|p| format!("pd-ctl why store {}", p.peer.store)).collect();
+    // Without a majority the planner's reasons do not matter.
     if lost.is_none() {
+        lines.extend(refusals_to_show(&explanation.now).iter().map(reason));
         next.extend(remedies(&explanation.now));
     }
     next.push(format!("pd-ctl region {id}"));
-    let summary = match (&lost, silent_ms) {
-        (Some(lost), _) => without_majority(id, &fit, lost),
-        (None, Some(ms)) => without_leader(view, ms),
-        (None, None) if !broken_links.is_empty() => {
-            format!("region {id} has replicas that cannot reach each other")
-        }
-        (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted),
-    };
+
     if let Some(line) =
         load::region_line(&explanation.levels).filter(|_| explanation.is_hot && lost.is_none())
     {
@@ -139,6 +129,16 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
     if healthy && explanation.operator.is_none() {
         lines.extend(merge_obstacles.iter().filter_map(|obstacle| merge_line(obstacle, &explanation.now)));
     }
+
+    let voters = view.meta.peers.iter().filter(|p| p.role == PeerRole::Voter).count();
+    let summary = match (&lost, silent_ms) {
+        (Some(lost), _) => without_majority(id, &fit, lost),
+        (None, Some(ms)) => without_leader(view, ms),
+        (None, None) if !broken_links.is_empty() => {
+            format!("region {id} has replicas that cannot reach each other")
+        }
+        (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted),
+    };
     Why {
         as_of_ms: wall_ms,
         subject: Subject::Region(id.0),
@@ -149,26 +149,37 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
         kept: kept(&explanation, clock),
         events: Vec::new(),
         next: unique(next),
-        region: Some(WhyRegion {
-            id: id.0,
-            start_hex: hex::encode_upper(&view.meta.start_key),
-            end_hex: hex::encode_upper(&view.meta.end_key),
-            keys_text: String::new(),
-            load: None,
-            conf_ver: view.meta.epoch.conf_ver,
-            version: view.meta.epoch.version,
-            leader: Some(view.leader.store.0).filter(|store| *store != 0),
-            available: lost.is_none(),
-            wanted: fit.wanted as u64,
-            open: fit.missing as u64,
-            peers: fit.peers().iter().map(|p| peer::why(p, &fit, now)).collect(),
-            bytes: view.size_bytes,
-            keys: view.keys,
-            heard_ms: clock.ms(view.last_heartbeat),
-        }),
+        region: Some(why_region(view, &fit, lost.is_none(), clock)),
         store: None,
         operator: explanation.operator.as_ref().map(|operator| why_operator(operator, clock)),
     }
+}
+
+fn why_region(view: &RegionView, fit: &RegionFit, available: bool, clock: Clock) -> WhyRegion {
+    WhyRegion {
+        id: view.meta.id.0,
+        start_hex: hex::encode_upper(&view.meta.start_key),
+        end_hex: hex::encode_upper(&view.meta.end_key),
+        keys_text: String::new(),
+        load: None,
+        conf_ver: view.meta.epoch.conf_ver,
+        version: view.meta.epoch.version,
+        leader: Some(view.leader.store.0).filter(|store| *store != 0),
+        available,
+        wanted: fit.wanted as u64,
+        open: fit.missing as u64,
+        peers: fit.peers().iter().map(|p| peer::why(p, fit, clock.now)).collect(),
+        bytes: view.size_bytes,
+        keys: view.keys,
+        heard_ms: clock.ms(view.last_heartbeat),
+    }
+}
+
+/// If the locations that a rule allows are too few, a line for each store adds nothing.
+fn refusals_to_show(refusals: &[Refusal]) -> &[Refusal] {
+    let is_about_the_rule =
+        |refusal: &&Refusal| matches!(refusal, Refusal::TooFewStores(it) if it.isolation_level.is_some());
+    refusals.iter().find(is_about_the_rule).map_or(refusals, std::slice::from_ref)
 }
 
 const DOES_NOT_MERGE: &str = "the region is small, but does not merge";
@@ -243,11 +254,26 @@ fn bring_back(stores: &[String], lacking: usize) -> String {
     }
 }
 
-/// Says what happens to a lost replica, and after how many seconds.
-fn replaced(lost: Option<&Voters>, limit_ms: u64) -> (String, Option<u64>) {
+/// What happens to a lost replica.
+struct Replacement {
+    text: String,
+    /// The delay in seconds, if the replica is replaced after a fixed time.
+    after_s: Option<u64>,
+}
+
+impl Replacement {
+    fn untimed(text: &str) -> Self {
+        Self { text: text.to_owned(), after_s: None }
+    }
+}
+
+fn replacement(lost: Option<&Voters>, limit_ms: u64) -> Replacement {
     match lost {
-        Some(_) => ("it cannot be replaced without a quorum".to_owned(), None),
-        None => (format!("it is replaced after {}", duration(limit_ms)), Some(limit_ms / 1_000)),
+        Some(_) => Replacement::untimed("it cannot be replaced without a quorum"),
+        None => Replacement {
+            text: format!("it is replaced after {}", duration(limit_ms)),
+            after_s: Some(limit_ms / 1_000),
+        },
     }
 }
 
@@ -321,67 +347,16 @@ pub fn store(
     let clock = Clock { now, wall_ms };
     let summary = explanation.summary;
     let id = summary.store;
-    let mut lines = Vec::new();
-    let silent_ms = now.ms_since(surveyed.status.silent_since);
     let problem = surveyed.status.health.problem();
-    if let Some(problem) = problem {
-        let rule = match problem {
-            StoreProblem::Disconnected if surveyed.status.is_held => {
-                "; its replicas are kept until its hold ends".to_owned()
-            }
-            StoreProblem::Disconnected if !surveyed.status.is_offline => {
-                let after = duration(max_store_down_ms);
-                format!("; regions that still have a quorum get a new replica elsewhere after {after}")
-            }
-            StoreProblem::Disconnected | StoreProblem::Down => {
-                "; regions that still have a quorum get a new replica elsewhere".to_owned()
-            }
-            StoreProblem::Gone | StoreProblem::Unregistered => String::new(),
-        };
-        lines.push(Reason {
-            text: match problem {
-                // A removed store is not silent, so it has its own text. PD knows each store that it
-                // explains.
-                StoreProblem::Gone | StoreProblem::Unregistered => format!("store {id} was removed"),
-                StoreProblem::Disconnected => {
-                    format!("store {id} has sent no heartbeat for {}{rule}", silence(&surveyed.status, now))
-                }
-                StoreProblem::Down => {
-                    format!("store {id} is down: no heartbeat for {}{rule}", silence(&surveyed.status, now))
-                }
-            },
-            number: Some(silent_ms).filter(|_| problem != StoreProblem::Gone),
-            limit: Some(max_store_down_ms).filter(|_| problem != StoreProblem::Gone),
-            subject: Some(Subject::Store(id.0)),
-            ..Reason::default()
-        });
-    }
+
+    let mut lines = Vec::new();
+    lines.extend(problem.map(|problem| problem_line(id, problem, &surveyed.status, now, max_store_down_ms)));
     lines.extend(caused.iter().map(|check| Reason { text: check.summary.clone(), ..Reason::default() }));
     // A Region without a majority cannot move, so its replica stays on this store.
     let is_stuck = caused.iter().any(|check| check.code == Code::RegionNoQuorum);
     lines.extend(drain.as_ref().filter(|drain| !is_stuck || drain.stopped.is_some()).map(drain_line));
     lines.extend(without_tombstone.map(|without_tombstone| without_tombstone.reason(wall_ms)));
-    let refuses = [
-        &explanation.refuses_peers,
-        &explanation.refuses_leaders,
-        &explanation.refuses_balance,
-        &explanation.keeps_peers,
-        &explanation.keeps_leaders,
-    ];
-    for refusal in refuses.into_iter().flatten() {
-        let line = reason(refusal);
-        // A reason that stops all schedulers is listed once. The silence or removal of the store is already
-        // listed above.
-        let is_reported = lines.iter().any(|reported: &Reason| {
-            reported.text == line.text || reported.kind == line.kind && line.kind.as_deref() == Some("Halted")
-        });
-        let is_problem = problem.is_some()
-            && matches!(refusal, Refusal::StoreSilent { .. } | Refusal::StoreLeaves(_))
-            || drain.is_some() && matches!(refusal, Refusal::StoreLeaves(_));
-        if !is_reported && !is_problem {
-            lines.push(line);
-        }
-    }
+    add_refusal_lines(&mut lines, &explanation, problem.is_some(), drain.is_some());
     let exclusion = explanation.exclusion.as_ref().filter(|_| explanation.refuses_peers.is_empty());
     lines.extend(exclusion.map(reason));
     lines.extend(load::store_line(&explanation.levels, &explanation.verdict));
@@ -389,37 +364,18 @@ pub fn store(
     for line in lines.iter_mut().filter(|line| line.subject == Some(Subject::Store(id.0))) {
         line.subject = None;
     }
+
     let stuck = without_tombstone.is_some() || drain.as_ref().is_some_and(|d| d.stopped.is_some());
     // A store that a label reserves for placement rules is in order.
     let is_meant = |refusal: &Refusal| matches!(refusal, Refusal::Exclusive { .. } | Refusal::SpecialUse(_));
     let healthy =
         problem.is_none() && !stuck && explanation.refuses_peers.iter().all(is_meant) && caused.is_empty();
-    let own = format!("pd-ctl why store {id}");
-    let mut next: Vec<String> =
-        caused.iter().flat_map(|check| &check.next).filter(|command| **command != own).cloned().collect();
-    next.extend(remedies(&explanation.refuses_peers));
-    next.extend(remedies(&explanation.refuses_leaders));
-    next.extend(remedies(&explanation.refuses_balance));
-    next.extend(remedies(&explanation.keeps_leaders));
-    next.extend(remedies(explanation.exclusion.as_slice()));
-    if let LoadVerdict::Waiting(refusal) | LoadVerdict::Blocked(refusal) = &explanation.verdict {
-        next.extend(remedies(std::slice::from_ref(refusal)));
-    }
-    if let Some(stop) = drain.as_ref().and_then(|d| d.stopped.as_ref()) {
-        next.extend(stop.regions.iter().take(3).map(|region| format!("pd-ctl why region {region}")));
-        next.extend(remedies(std::slice::from_ref(&stop.refusal)));
-    }
-    if let Some((region, refusal)) =
-        drain.as_ref().filter(|d| d.stopped.is_none()).and_then(|d| d.waits.as_ref())
-    {
-        next.push(format!("pd-ctl why region {region}"));
-        next.extend(remedies(std::slice::from_ref(refusal)));
-    }
-    next.push(format!("pd-ctl store {id}"));
+    let next = store_commands(&explanation, drain.as_ref(), caused);
+
     Why {
         as_of_ms: wall_ms,
         subject: Subject::Store(id.0),
-        summary: store_summary(&explanation, &surveyed, (drain.as_ref(), without_tombstone), is_stuck),
+        summary: store_summary(&explanation, &surveyed, drain.as_ref(), without_tombstone, is_stuck),
         healthy,
         may_take: None,
         lines,
@@ -445,6 +401,107 @@ pub fn store(
     }
 }
 
+/// Says that a store is silent or removed, and what happens to its replicas.
+fn problem_line(
+    id: StoreId,
+    problem: StoreProblem,
+    status: &StoreStatus,
+    now: Time,
+    max_store_down_ms: u64,
+) -> Reason {
+    let rule = match problem {
+        StoreProblem::Disconnected if status.is_held => {
+            "; its replicas are kept until its hold ends".to_owned()
+        }
+        StoreProblem::Disconnected if !status.is_offline => {
+            let after = duration(max_store_down_ms);
+            format!("; regions that still have a quorum get a new replica elsewhere after {after}")
+        }
+        StoreProblem::Disconnected | StoreProblem::Down => {
+            "; regions that still have a quorum get a new replica elsewhere".to_owned()
+        }
+        StoreProblem::Gone | StoreProblem::Unregistered => String::new(),
+    };
+    let text = match problem {
+        // A removed store is not silent, so it has its own text. PD knows each store that it explains.
+        StoreProblem::Gone | StoreProblem::Unregistered => format!("store {id} was removed"),
+        StoreProblem::Disconnected => {
+            format!("store {id} has sent no heartbeat for {}{rule}", silence(status, now))
+        }
+        StoreProblem::Down => format!("store {id} is down: no heartbeat for {}{rule}", silence(status, now)),
+    };
+
+    let silent_ms = now.ms_since(status.silent_since);
+    Reason {
+        text,
+        number: Some(silent_ms).filter(|_| problem != StoreProblem::Gone),
+        limit: Some(max_store_down_ms).filter(|_| problem != StoreProblem::Gone),
+        subject: Some(Subject::Store(id.0)),
+        ..Reason::default()
+    }
+}
+
+/// Adds the planner's reasons not to move replicas or leaders to or from a store, unless `lines` has them.
+fn add_refusal_lines(
+    lines: &mut Vec<Reason>,
+    explanation: &StoreExplanation,
+    has_problem: bool,
+    is_draining: bool,
+) {
+    let refusals = [
+        &explanation.refuses_peers,
+        &explanation.refuses_leaders,
+        &explanation.refuses_balance,
+        &explanation.keeps_peers,
+        &explanation.keeps_leaders,
+    ];
+    for refusal in refusals.into_iter().flatten() {
+        let line = reason(refusal);
+        // A reason that stops all schedulers is listed once.
+        let is_reported = lines.iter().any(|reported| {
+            reported.text == line.text || reported.kind == line.kind && line.kind.as_deref() == Some("Halted")
+        });
+        // The silence or removal of the store has its own line.
+        let has_own_line = match refusal {
+            Refusal::StoreSilent { .. } => has_problem,
+            Refusal::StoreLeaves(_) => has_problem || is_draining,
+            _ => false,
+        };
+        if !is_reported && !has_own_line {
+            lines.push(line);
+        }
+    }
+}
+
+/// The commands that help with a store: first for the checks that it causes, then for the planner's refusals,
+/// then for its drain.
+fn store_commands(explanation: &StoreExplanation, drain: Option<&Drain>, caused: &[Check]) -> Vec<String> {
+    let id = explanation.summary.store;
+    let own = format!("pd-ctl why store {id}");
+    let mut next: Vec<String> =
+        caused.iter().flat_map(|check| &check.next).filter(|command| **command != own).cloned().collect();
+
+    next.extend(remedies(&explanation.refuses_peers));
+    next.extend(remedies(&explanation.refuses_leaders));
+    next.extend(remedies(&explanation.refuses_balance));
+    next.extend(remedies(&explanation.keeps_leaders));
+    next.extend(remedies(explanation.exclusion.as_slice()));
+    if let LoadVerdict::Waiting(refusal) | LoadVerdict::Blocked(refusal) = &explanation.verdict {
+        next.extend(remedies(std::slice::from_ref(refusal)));
+    }
+
+    if let Some(stop) = drain.and_then(|drain| drain.stopped.as_ref()) {
+        next.extend(stop.regions.iter().take(3).map(|region| format!("pd-ctl why region {region}")));
+        next.extend(remedies(std::slice::from_ref(&stop.refusal)));
+    } else if let Some((region, refusal)) = drain.and_then(|drain| drain.waits.as_ref()) {
+        next.push(format!("pd-ctl why region {region}"));
+        next.extend(remedies(std::slice::from_ref(refusal)));
+    }
+
+    next.push(format!("pd-ctl store {id}"));
+    next
+}
+
 const fn liveness(health: StoreHealth) -> &'static str {
     match health {
         StoreHealth::Connected | StoreHealth::StreamClosed => "Connected",
@@ -464,7 +521,8 @@ fn silence(store: &StoreStatus, now: Time) -> String {
 fn store_summary(
     explanation: &StoreExplanation,
     surveyed: &SurveyStore,
-    (drain, without_tombstone): (Option<&Drain>, Option<&FailedTombstone>),
+    drain: Option<&Drain>,
+    without_tombstone: Option<&FailedTombstone>,
     is_stuck: bool,
 ) -> String {
     let summary = explanation.summary;

@@ -4,7 +4,7 @@ use api::{Reason, Subject, WhyPeer};
 use input::number_text::duration;
 use scheduler::{PeerFit, PeerState, RegionFit, StoreProblem, Time};
 
-use super::{place, silence};
+use super::{Replacement, place, silence};
 
 const fn word(state: PeerState) -> &'static str {
     match state {
@@ -17,17 +17,17 @@ const fn word(state: PeerState) -> &'static str {
     }
 }
 
-/// The problem of a replica and its duration. `replaced` says what happens to a lost replica, and after how
-/// many seconds.
-pub(super) fn line(of: &PeerFit, now: Time, replaced: &(String, Option<u64>)) -> Option<Reason> {
+/// The problem of a replica and its duration. `usual` applies unless its store is being removed or is held.
+pub(super) fn line(of: &PeerFit, now: Time, usual: &Replacement) -> Option<Reason> {
     // A replica that leaves anyway is replaced without a pause.
-    let at_once = ("it is replaced as soon as possible".to_owned(), None);
-    let held = ("it is kept until the hold of its store ends".to_owned(), None);
-    let (replaced, limit) = match replaced {
-        (_, Some(_)) if of.health.store.is_offline => &at_once,
-        (_, Some(_)) if of.health.store.is_held => &held,
-        replaced => replaced,
+    let at_once = Replacement::untimed("it is replaced as soon as possible");
+    let held = Replacement::untimed("it is kept until the hold of its store ends");
+    let Replacement { text: replaced, after_s: limit } = match usual.after_s {
+        Some(_) if of.health.store.is_offline => &at_once,
+        Some(_) if of.health.store.is_held => &held,
+        Some(_) | None => usual,
     };
+
     let on = format!("the replica on store {}", of.peer.store);
     let lost_s = lost_s(of, now);
     let text = match of.health.state() {
@@ -48,6 +48,7 @@ pub(super) fn line(of: &PeerFit, now: Time, replaced: &(String, Option<u64>)) ->
         PeerState::Pending => format!("{on} is so far behind that it needs a snapshot"),
         PeerState::Offline => format!("{on} will be moved: its store is being removed"),
     };
+
     let subject = Some(Subject::Store(of.peer.store.0));
     Some(Reason {
         text,

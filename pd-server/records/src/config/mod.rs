@@ -24,6 +24,7 @@ mod kind;
 pub mod label;
 mod log;
 mod member_config;
+mod member_urls;
 mod old_names;
 mod origin;
 mod own;
@@ -75,6 +76,7 @@ pub use value::{Flag, ReadableDuration, ServerUrl, format_duration, parse_durati
 use self::file::File;
 use self::host::Host;
 use self::member_config::{Dashboard, MemberConfig};
+use self::member_urls::MemberUrls;
 use self::unapplied::SCHEDULERS;
 use crate::access::Rules;
 use crate::address;
@@ -86,9 +88,6 @@ pub const MEMBERS_MAX: usize = 9;
 /// Maximum number of bytes of a value in the log. `GET /pd/api/v1/config` shows the complete value.
 const LOGGED_BYTES_MAX: usize = 200;
 
-/// Without a scheme, which depends on TLS.
-const DEFAULT_CLIENT_URLS: &str = "127.0.0.1:2379";
-const DEFAULT_PEER_URLS: &str = "127.0.0.1:2380";
 const DEFAULT_PAGE_PREFIX: &str = "/dashboard";
 
 #[derive(Clone, Debug, PartialEq)]
@@ -201,146 +200,22 @@ impl Config {
         let stated = file.stated();
         let flagged: Stated = flags.given().map(|(key, text)| (key, text.into())).collect();
         let mut own = MemberConfig::read(stated.iter().chain(&flagged))?;
+
         let tls = security::tls(&own.security)?;
         let rules = security::rules(&own.security.roles, &tls)?;
         let redaction = security::redaction(&own.security.redact_info_log)?;
-        let directory = flags.data_dir.clone().or_else(|| own.data_dir.as_ref().map(PathBuf::from));
-        let directory = directory.filter(|directory| *directory != Path::new(""));
-        let shadow = shadow::source(flags, &own, directory.is_some())?;
-        let directory = directory.or_else(|| shadow.as_ref().map(|_| shadow::temporary_directory()));
-        let given_name = own.name.clone().or_else(|| shadow.as_ref().map(|_| shadow::NAME.to_owned()));
-        // The host name can change, but the member in the directory keeps its name.
-        let kept_name = directory.as_deref().filter(|_| given_name.is_none()).and_then(data_dir::name_in);
-        let is_kept_name = kept_name.is_some();
-        let name = given_name.or(kept_name).unwrap_or_else(|| format!("pd-{}", host.name));
-        check_name(&name).map_err(|reason| wrong("name", reason))?;
-        let is_new = || directory.as_deref().and_then(data_dir::name_in).as_deref() != Some(name.as_str());
-        if let Some(found) = input::invisible(&name).filter(|_| is_new()) {
-            return Err(wrong("name", format!("{name:?} has {found}; type it again")));
-        }
-        let data_dir = directory.unwrap_or_else(|| format!("default.{name}").into());
-        check_new_path(&data_dir).map_err(|reason| wrong("data-dir", reason))?;
 
-        let urls = |key: &str, given: &Option<String>, default: &str| {
-            ServerUrl::parse_list(given.as_deref().unwrap_or(default)).map_err(|reason| wrong(key, reason))
-        };
-        let at_default = |address: &str| format!("{}://{address}", tls.scheme());
-        let client_urls = urls("client-urls", &own.client_urls, &at_default(DEFAULT_CLIENT_URLS))?;
-        let peer_urls = urls("peer-urls", &own.peer_urls, &at_default(DEFAULT_PEER_URLS))?;
-        let join = match own.join.as_str() {
-            "" if !flagged.contains_key("join") => Vec::new(),
-            text => ServerUrl::parse_list(text).map_err(|reason| wrong("join", reason))?,
-        };
-        let listed = own.initial_cluster.as_deref().map(initial_cluster::parse).transpose();
-        let mut listed = listed.map_err(|reason| wrong("initial-cluster", reason))?;
-        let members = listed.as_deref().unwrap_or_default();
-        let other_members = advertised::other_members(members, &name, &join);
-        advertised::check_reachable(members.iter().flat_map(|member| &member.peer_urls), &other_members)
-            .map_err(|reason| wrong("initial-cluster", reason))?;
-        let advertise = |key: &str, text: &str| {
-            let urls = ServerUrl::parse_list(text).map_err(|reason| wrong(key, reason))?;
-            advertised::check_reachable(&urls, &other_members).map_err(|reason| wrong(key, reason))?;
-            Ok::<_, ConfigError>(advertised::all_dialled(&urls))
-        };
-        // Each list comes with the setting that it follows from, so that errors name a setting that the user
-        // has given.
-        let (client_key, advertise_client_urls) = match &own.advertise_client_urls {
-            Some(text) => ("advertise-client-urls", advertise("advertise-client-urls", text)?),
-            None => ("client-urls", advertised::by_default(&client_urls, host)),
-        };
-        let own_entry = members.iter().find(|member| member.name == name);
-        let dialled = advertised::all_dialled(&peer_urls);
-        let (peer_key, advertise_peer_urls) = match &own.advertise_peer_urls {
-            Some(text) => ("advertise-peer-urls", advertise("advertise-peer-urls", text)?),
-            // `initial-cluster` may repeat the wildcard of `peer-urls`.
-            None if own_entry.is_some_and(|entry| advertised::all_dialled(&entry.peer_urls) == dialled) => {
-                ("peer-urls", dialled)
-            }
-            None => ("peer-urls", advertised::by_default(&peer_urls, host)),
-        };
-        for member in listed.iter_mut().flatten() {
-            member.peer_urls = advertised::all_dialled(&member.peer_urls);
-        }
-        // Rejects a URL that is in another list, too.
-        let apart = |key: &str, urls: &[ServerUrl], others: &[ServerUrl], reason: &str| {
-            let both = urls.iter().find(|url| url.is_in(others));
-            both.map_or(Ok(()), |url| Err(wrong(key, format!("{url} is {reason}"))))
-        };
-        let is_for_clients = "a client URL of this member; members find each other at peer URLs";
-        let is_for_members = "a peer URL of this member; use a client URL";
-        apart(
-            "peer-urls",
-            &client_urls,
-            &peer_urls,
-            "also a client URL; clients and members need separate ports",
-        )?;
-        apart(client_key, &advertise_client_urls, &peer_urls, is_for_members)?;
-        apart(peer_key, &advertise_peer_urls, &client_urls, is_for_clients)?;
-        let alone = || vec![InitialMember { name: name.clone(), peer_urls: advertise_peer_urls.clone() }];
-        let initial_cluster = match listed {
-            Some(listed) => {
-                let is_listed = listed.iter().any(|member| member.name == name);
-                if is_listed && listed.len() == 1 && !join.is_empty() {
-                    // While the existing group cannot be reached, no other member would prevent this one from
-                    // starting a second group.
-                    let reason = "initial-cluster lists only this member; list the other members, or remove join to start a single-member group";
-                    return Err(wrong("join", reason));
-                }
-                // A member that is not in the list can only join a group, or already belongs to one.
-                if is_listed || join.is_empty() && !is_kept_name { listed } else { alone() }
-            }
-            None => alone(),
-        };
-        let is_advertised = own.advertise_peer_urls.is_some();
-        initial_cluster::check_own_place(&initial_cluster, &name, &advertise_peer_urls, is_advertised)
-            .map_err(|reason| wrong("initial-cluster", reason))?;
-        let for_clients = [client_urls.as_slice(), &advertise_client_urls].concat();
-        for member in &initial_cluster {
-            apart("initial-cluster", &member.peer_urls, &for_clients, is_for_clients)?;
-        }
-        let known = [for_clients.as_slice(), &peer_urls, &advertise_peer_urls].concat();
-        // All members can share the same `join` line, which then also names this member.
-        let (mine, join): (Vec<_>, Vec<_>) = join.into_iter().partition(|url| url.is_in(&known));
-        if let (Some(url), true) = (mine.first(), join.is_empty()) {
-            return Err(wrong(
-                "join",
-                format!("{url} is this member's own URL; use the URL of a running member"),
-            ));
-        }
-
+        let identity = Identity::read(flags, &own, host)?;
+        let urls = MemberUrls::read(&own, flagged.contains_key("join"), &identity, &tls, host)?;
+        let Identity { name, data_dir, shadow, .. } = identity;
         let adopt = flags.adopt.as_deref().map(ServerUrl::parse).transpose();
         let adopt = adopt.map_err(|reason| wrong("--adopt", reason))?;
-        let is_own = "this member's own URL; use a client URL of the running tikv/pd";
-        apart("--adopt", adopt.as_slice(), &known, is_own)?;
-        let is_taken = "also the shadow's own URL; give it another one with --client-urls";
-        apart("--shadow", shadow.as_slice(), &for_clients, is_taken)?;
-        if adopt.is_some() && flags.take_over.is_some() {
-            return Err(wrong("--adopt", "--take-over names another source; use only one of the two flags"));
-        }
-        let source = flags.take_over.as_ref().map(|_| "--take-over").or(adopt.as_ref().map(|_| "--adopt"));
-        if let Some(flag) = source.filter(|_| initial_cluster.len() > 1 || !join.is_empty()) {
-            let reason = "one member takes the cluster over; start it without join and without other members in initial-cluster, and let the others join afterwards";
-            return Err(wrong(flag, reason));
-        }
-        let owned = [
-            ("client-urls", &client_urls),
-            ("peer-urls", &peer_urls),
-            (client_key, &advertise_client_urls),
-            (peer_key, &advertise_peer_urls),
-        ];
-        for (key, urls) in owned {
-            security::check_https(&tls, key, urls)?;
-            security::check_own(&tls, key, urls)?;
-        }
-        let first_members = initial_cluster.iter().flat_map(|member| &member.peer_urls);
-        security::check_https(&tls, "initial-cluster", first_members)?;
-        security::check_https(&tls, "join", &join)?;
+        urls.check_sources(flags, adopt.as_ref(), shadow.as_ref())?;
+        urls.check_schemes(&tls)?;
         security::check_https(&tls, "--adopt", &adopt)?;
         security::check_https(&tls, "--shadow", &shadow)?;
-        // Nobody connects to the peer URLs of a group of one.
-        let is_alone = initial_cluster.len() == 1 && join.is_empty();
-        let used_peer_urls: &[ServerUrl] = if is_alone { &[] } else { &advertise_peer_urls };
-        let missing_hosts = security::check_hosts(&tls, &advertise_client_urls, used_peer_urls)?;
+        let missing_hosts = urls.check_hosts(&tls)?;
+
         // etcd has the same limit, so no file of a tikv/pd exceeds it.
         if own.election_interval.0 > Duration::from_secs(50) {
             return Err(wrong(
@@ -351,44 +226,37 @@ impl Config {
         let log = log::read(flags, &own.log)?;
         log::check_place(&log, &data_dir).map_err(|reason| wrong("log.file.filename", reason))?;
         let backup = BackupConfig::read(&own.backup, &data_dir)?.filter(|_| shadow.is_none());
+
         let mut without_effect = file.without_effect();
         without_effect.extend(flags.without_effect());
         let mut file_mistakes = file.mistakes.clone();
         let encryption = encryption::read(&own.security.encryption, &stated, &mut file_mistakes)?;
         let dashboard = dashboard_config(flags, &own.dashboard, &mut file_mistakes)?;
 
-        own.client_urls = Some(join_urls(&client_urls));
-        own.peer_urls = Some(join_urls(&peer_urls));
-        own.advertise_client_urls = Some(join_urls(&advertise_client_urls));
-        own.advertise_peer_urls = Some(join_urls(&advertise_peer_urls));
+        urls.show_in(&mut own);
         own.name = Some(name.clone());
         own.data_dir = Some(absolute(&data_dir));
-        own.initial_cluster = Some(initial_cluster::join(&initial_cluster));
-        own.join = join_urls(&join);
         own.log.level = log.level.name().to_owned();
         own.log.file.filename = log.file.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
         own.metric.job.get_or_insert_with(|| name.clone());
+
         // This may become the first configuration of the group, so it must be valid. Later, the group has its
         // own. A rule that an older version did not have must not keep a member from starting then.
         if data_dir::DataDir::is_new(&data_dir) {
-            let first = Settings::first(&stated);
-            // The conflict may be with a default that has replaced an ignored value.
-            let ignored: String = file_mistakes.iter().flat_map(|mistake| ["; ignored: ", mistake]).collect();
-            first
-                .validate(&ClusterConfig::default())
-                .map_err(|error| wrong("configuration", format!("{error}{ignored}")))?;
+            check_first_settings(&stated, &file_mistakes)?;
         }
+
         Ok(Self {
             name,
             named_data_dir: data_dir.clone(),
             force_new_cluster: flags.force_new_cluster,
             data_dir,
-            client_urls: advertised::to_bind(&client_urls),
-            peer_urls: if shadow.is_some() { Vec::new() } else { advertised::to_bind(&peer_urls) },
-            advertise_client_urls,
-            advertise_peer_urls,
-            initial_cluster,
-            join,
+            client_urls: advertised::to_bind(&urls.client),
+            peer_urls: if shadow.is_some() { Vec::new() } else { advertised::to_bind(&urls.peer) },
+            advertise_client_urls: urls.advertised_client.urls,
+            advertise_peer_urls: urls.advertised_peer.urls,
+            initial_cluster: urls.initial_cluster,
+            join: urls.join,
             take_over: flags.take_over.clone(),
             adopt,
             shadow,
@@ -409,6 +277,48 @@ impl Config {
             file_mistakes,
         })
     }
+}
+
+/// Who this member is, and where it keeps its data.
+struct Identity {
+    name: String,
+    /// True if no name is given, and the data directory has one.
+    is_kept_name: bool,
+    data_dir: PathBuf,
+    shadow: Option<ServerUrl>,
+}
+
+impl Identity {
+    fn read(flags: &Flags, own: &MemberConfig, host: &Host) -> Result<Self, ConfigError> {
+        let directory = flags.data_dir.clone().or_else(|| own.data_dir.as_ref().map(PathBuf::from));
+        let directory = directory.filter(|directory| *directory != Path::new(""));
+        let shadow = shadow::source(flags, own, directory.is_some())?;
+        let directory = directory.or_else(|| shadow.as_ref().map(|_| shadow::temporary_directory()));
+
+        let given_name = own.name.clone().or_else(|| shadow.as_ref().map(|_| shadow::NAME.to_owned()));
+        // The host name can change, but the member in the directory keeps its name.
+        let kept_name = directory.as_deref().filter(|_| given_name.is_none()).and_then(data_dir::name_in);
+        let is_kept_name = kept_name.is_some();
+        let name = given_name.or(kept_name).unwrap_or_else(|| format!("pd-{}", host.name));
+        check_name(&name).map_err(|reason| wrong("name", reason))?;
+        let is_new = || directory.as_deref().and_then(data_dir::name_in).as_deref() != Some(name.as_str());
+        if let Some(found) = input::invisible(&name).filter(|_| is_new()) {
+            return Err(wrong("name", format!("{name:?} has {found}; type it again")));
+        }
+
+        let data_dir = directory.unwrap_or_else(|| format!("default.{name}").into());
+        check_new_path(&data_dir).map_err(|reason| wrong("data-dir", reason))?;
+        Ok(Self { name, is_kept_name, data_dir, shadow })
+    }
+}
+
+fn check_first_settings(stated: &Stated, file_mistakes: &[String]) -> Result<(), ConfigError> {
+    let first = Settings::first(stated);
+    // The conflict may be with a default that has replaced an ignored value.
+    let ignored: String = file_mistakes.iter().flat_map(|mistake| ["; ignored: ", mistake]).collect();
+    first
+        .validate(&ClusterConfig::default())
+        .map_err(|error| wrong("configuration", format!("{error}{ignored}")))
 }
 
 fn dashboard_config(

@@ -21,7 +21,7 @@ use pd_records::ids::Ids;
 use pd_records::placement_rules::follow_config;
 use pd_records::tso::{self, TsoHandle, TsoThread, WallClock};
 use proto::eraftpb::ConfState;
-use raft_core::net::Peers;
+use raft_core::net::{Handshake, Peers};
 use raft_core::{GroupStatus, Runtime, RuntimeConfig, StateMachine};
 use tokio::runtime::Builder;
 use tokio::sync::SetOnce;
@@ -92,6 +92,15 @@ struct Running {
     regions: RegionsThread,
 }
 
+/// Raft and its connections to the other members, before the peer URLs are served.
+struct RaftParts {
+    peer_runtime: SideRuntime,
+    listeners: PeerListeners,
+    handshake: Arc<dyn Handshake>,
+    peers: Arc<Peers>,
+    runtime: Runtime,
+}
+
 impl Pd {
     /// The index of the last applied entry. Raft's status learns of it up to a tick later than the state
     /// does.
@@ -143,6 +152,7 @@ impl Pd {
             // This comes before the directory is created, so that a failed start leaves no directory behind.
             check_origin(&config, &clock).await?;
         }
+
         let facts = Facts::of(&config.data_dir);
         let data_dir = Arc::new(open_data_dir(&config).await?);
         force::follow_flag(&config, &data_dir, waiting).await?;
@@ -151,6 +161,7 @@ impl Pd {
         if let Some(replaced) = replaced.filter(|_| !config.data_dir.join(api::RESTORED_FILE).exists()) {
             replaced.check_place(&config, &view, waiting).await?;
         }
+
         let clock = Arc::new(clock);
         let directory =
             Arc::new(MemberDirectory::new(&config, Arc::clone(&data_dir), view.clone(), Arc::clone(&clock)));
@@ -164,38 +175,27 @@ impl Pd {
             data_dir = %config.data_dir.display(),
             "member starts"
         );
-
         log_unusual_settings(&config, &directory);
 
-        // Raft messages must not share the queues of the threads that serve clients.
-        let peer_runtime =
-            SideRuntime::start(Builder::new_multi_thread().worker_threads(1).thread_name("members"))?;
-        let binding = peer_runtime.handle().spawn(PeerListeners::bind(config.peer_urls.clone()));
-        let listeners = binding.await.map_err(io::Error::other)??;
-        let raft_directory = Arc::new(RaftDirectory::new(&directory));
-        let handshake: Arc<dyn raft_core::net::Handshake> = raft_directory.clone();
-        let peers = Peers::new(raft_directory, Arc::clone(&handshake), peer_runtime.handle().clone());
-        let orphan = Box::new(|envelope: proto::raftcore::Envelope| {
-            debug!(group = envelope.group_id, "message for an unknown group dropped");
-        });
-        let runtime =
-            Runtime::start_on(data_dir.space(), RuntimeConfig::pd(data_dir.raft()), peers.clone(), orphan)?;
+        let RaftParts { peer_runtime, listeners, handshake, peers, runtime } =
+            start_raft(&config, &data_dir, &directory).await?;
         let raft = runtime.handle().clone();
-        peers.attach(raft.clone());
         let stop = CancellationToken::new();
+
         let cluster_service = ClusterService::default();
         let regions_service = RegionsService::default();
         let files = replaced.map(|replaced| Arc::clone(&replaced.files));
         let old_files = OldFilesService { files: files.clone(), view: view.clone() };
         let routes = Routes::new(regions_service.clone().server()).add_service(old_files.server());
-        let known = (view.clone(), members.clone());
+        let known_state = view.clone();
+        let known_members = members.clone();
         let listening = listeners.serve(
             peer_runtime.handle(),
             &raft,
             &handshake,
             config.rules.as_ref(),
             cluster_service.clone(),
-            (routes, Arc::new(move |request| keep_out::respond(request, &known.0, &known.1))),
+            (routes, Arc::new(move |request| keep_out::respond(request, &known_state, &known_members))),
         );
 
         // The fence leaves the cluster without a PD, so it comes after the steps that are likely to fail.
@@ -208,6 +208,7 @@ impl Pd {
             }
             None => (None, origin(replaced, &view, taker).await?),
         };
+
         let old_urls = replaced.map(Replaced::old_urls).or(config.adopt.as_ref().map(ToString::to_string));
         let begun = begin(&config, &directory, &data_dir, &runtime, machine, waiting).await;
         begun.map_err(|error| match old_urls.filter(|_| matches!(origin, Origin::TakenOver(_))) {
@@ -227,11 +228,13 @@ impl Pd {
             config.stated.clone(),
             follow_config,
         );
+
         let timestamps = Arc::clone(&lease);
         let (tso, tso_thread) = tso::start(
             Arc::clone(&clock),
             Box::new(move |term, now| lease_holds(&timestamps, Term(term), now)),
         )?;
+
         let leadership = Leadership::new(
             raft.clone(),
             status,
@@ -243,26 +246,20 @@ impl Pd {
         );
         let membership = Membership::new(kv.clone(), leadership.clone(), members.clone());
         let migration = Migration::new(kv.clone(), members.clone(), files);
+
         cluster_service.open(membership.clone());
         let cluster_id = {
             let kv = kv.clone();
             move || kv.cluster_id().unwrap_or(0)
         };
         regions_service.open(Arc::clone(&regions), leadership.clone(), members.clone(), cluster_id.clone());
+
         let mut tasks = JoinSet::new();
         tasks.spawn(replicated_config.clone().follow(stop.clone()));
         let caught_up = Arc::new(SetOnce::new());
-        tasks.spawn({
-            let (membership, config, caught_up) =
-                (membership.clone(), replicated_config.clone(), Arc::clone(&caught_up));
-            let first_steps = async move {
-                catch_up::wait(membership.leadership(), membership.members(), membership.kv()).await;
-                // Only this task sets it.
-                let _ = caught_up.set(());
-                log_differences(&config).await;
-            };
-            stop.clone().run_until_cancelled_owned(first_steps).map(drop)
-        });
+        let first_steps =
+            note_catch_up(membership.clone(), replicated_config.clone(), Arc::clone(&caught_up));
+        tasks.spawn(until(stop.clone(), first_steps));
         tasks.spawn(leadership.clone().follow(
             membership.clone(),
             Arc::clone(&migration),
@@ -271,32 +268,13 @@ impl Pd {
             Arc::clone(&clock),
             stop.clone(),
         ));
-        tasks.spawn({
-            let (regions, directory) = (Arc::clone(&regions), Arc::clone(&directory));
-            let (leadership, stop) = (leadership.clone(), stop.clone());
-            async move {
-                stop.run_until_cancelled(region_sync::follow(regions, leadership, directory, cluster_id))
-                    .await;
-            }
-        });
-        tasks.spawn(stop.clone().run_until_cancelled_owned(membership.clone().report_seekers()).map(drop));
-        tasks.spawn(
-            stop.clone()
-                .run_until_cancelled_owned(Arc::clone(&migration).follow(leadership.clone()))
-                .map(drop),
-        );
-        let (stopped, directory_raft) = (stop.clone(), raft.clone());
-        tasks.spawn(async move {
-            let followed = async {
-                let handshakes = keep_up(Arc::clone(&directory));
-                tokio::join!(
-                    Arc::clone(&directory).follow_records(directory_raft),
-                    directory.follow_losses(),
-                    handshakes
-                )
-            };
-            stopped.run_until_cancelled(followed).await;
-        });
+        let copy_regions =
+            region_sync::follow(Arc::clone(&regions), leadership.clone(), Arc::clone(&directory), cluster_id);
+        tasks.spawn(until(stop.clone(), copy_regions));
+        tasks.spawn(until(stop.clone(), membership.clone().report_seekers()));
+        tasks.spawn(until(stop.clone(), Arc::clone(&migration).follow(leadership.clone())));
+        tasks.spawn(until(stop.clone(), follow_members(directory, raft.clone())));
+
         Ok(Self {
             ids: Ids::new(kv.clone()),
             safe_points: SafePoints::new(kv.clone()),
@@ -364,6 +342,51 @@ impl Running {
             warn!(%error, "a thread did not stop cleanly");
         }
     }
+}
+
+/// Binds the peer URLs and starts the Raft runtime, which has no group yet.
+async fn start_raft(
+    config: &Config,
+    data_dir: &DataDir,
+    directory: &Arc<MemberDirectory>,
+) -> Result<RaftParts, StartError> {
+    // Raft messages must not share the queues of the threads that serve clients.
+    let peer_runtime =
+        SideRuntime::start(Builder::new_multi_thread().worker_threads(1).thread_name("members"))?;
+    let binding = peer_runtime.handle().spawn(PeerListeners::bind(config.peer_urls.clone()));
+    let listeners = binding.await.map_err(io::Error::other)??;
+
+    let raft_directory = Arc::new(RaftDirectory::new(directory));
+    let handshake: Arc<dyn Handshake> = raft_directory.clone();
+    let peers = Peers::new(raft_directory, Arc::clone(&handshake), peer_runtime.handle().clone());
+
+    let orphan = Box::new(|envelope: proto::raftcore::Envelope| {
+        debug!(group = envelope.group_id, "message for an unknown group dropped");
+    });
+    let runtime =
+        Runtime::start_on(data_dir.space(), RuntimeConfig::pd(data_dir.raft()), peers.clone(), orphan)?;
+    peers.attach(runtime.handle().clone());
+    Ok(RaftParts { peer_runtime, listeners, handshake, peers, runtime })
+}
+
+/// Runs `task` until it ends or `stop` is cancelled.
+fn until(stop: CancellationToken, task: impl Future<Output = ()>) -> impl Future<Output = ()> {
+    stop.run_until_cancelled_owned(task).map(drop)
+}
+
+/// Sets `caught_up` once this member has caught up with a leader, and then compares its file with the group's
+/// configuration.
+async fn note_catch_up(membership: Membership, config: ReplicatedConfig, caught_up: Arc<SetOnce<()>>) {
+    catch_up::wait(membership.leadership(), membership.members(), membership.kv()).await;
+    // Only this task sets it.
+    let _ = caught_up.set(());
+    log_differences(&config).await;
+}
+
+/// Keeps the directory of members up to date.
+async fn follow_members(directory: Arc<MemberDirectory>, raft: raft_core::Handle) {
+    let handshakes = keep_up(Arc::clone(&directory));
+    tokio::join!(Arc::clone(&directory).follow_records(raft), directory.follow_losses(), handshakes);
 }
 
 /// Checks that the cluster of tikv/pd can be taken over, if the command line asks for it.

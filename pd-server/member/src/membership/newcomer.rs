@@ -28,6 +28,7 @@ pub(super) fn check_newcomer(
             | HandshakeRefusal::OtherInitialCluster { .. }),
         ) => return unwanted(refusal.to_string()),
     }
+
     if let Some(known) = member_records.members.get(&MemberId(newcomer.member_id)) {
         return unwanted(format!(
             "member {} has id {}, which belongs to member {}, so its data directory is a copy; start it with an \
@@ -35,42 +36,11 @@ pub(super) fn check_newcomer(
             newcomer.name, newcomer.member_id, known.member.name
         ));
     }
-    if let Err(reason) = check_name(&newcomer.name) {
-        return unwanted(reason);
-    }
-    if newcomer.peer_urls.is_empty() || newcomer.client_urls.is_empty() {
-        return unwanted(format!("member {} names no peer URL or no client URL", newcomer.name));
-    }
-    for url in newcomer.peer_urls.iter().chain(&newcomer.client_urls) {
-        // All clients receive these URLs, so they must be usable.
-        match ServerUrl::parse(url) {
-            Ok(url) if url.is_wildcard() => {
-                return unwanted(format!(
-                    "member {} advertises {url}, which nobody can connect to; start it with \
-                     --advertise-client-urls and --advertise-peer-urls that name its host",
-                    newcomer.name
-                ));
-            }
-            Ok(_) => {}
-            Err(reason) => return unwanted(format!("member {} advertises {reason}", newcomer.name)),
-        }
-    }
-    for known in member_records.members.values() {
-        if let Some(url) = newcomer.client_urls.iter().find(|url| is_among(&known.member.client_urls, url)) {
-            let name = &known.member.name;
-            return unwanted(format!(
-                "client URL {url} belongs to member {name}; choose another --advertise-client-urls, or remove \
-                 {name} first (pd-ctl member delete name {name})"
-            ));
-        }
-        if let Some(url) = newcomer.peer_urls.iter().find(|url| is_among(&known.member.peer_urls, url)) {
-            let name = &known.member.name;
-            return unwanted(format!(
-                "peer URL {url} belongs to member {name}; choose another --advertise-peer-urls, or remove {name} \
-                 first (pd-ctl member delete name {name})"
-            ));
-        }
-    }
+
+    check_name(&newcomer.name).map_err(MemberChangeError::Unwanted)?;
+    check_urls_are_usable(newcomer).map_err(MemberChangeError::Unwanted)?;
+    check_urls_are_free(member_records, newcomer).map_err(MemberChangeError::Unwanted)?;
+
     if member_records.members.len() >= MEMBERS_MAX {
         return unwanted(format!(
             "the group has {} members, and at most {MEMBERS_MAX} are allowed",
@@ -78,6 +48,48 @@ pub(super) fn check_newcomer(
         ));
     }
     Ok(None)
+}
+
+fn check_urls_are_usable(newcomer: &MemberIdentity) -> Result<(), String> {
+    if newcomer.peer_urls.is_empty() || newcomer.client_urls.is_empty() {
+        return Err(format!("member {} names no peer URL or no client URL", newcomer.name));
+    }
+
+    for url in newcomer.peer_urls.iter().chain(&newcomer.client_urls) {
+        // All clients receive these URLs, so they must be usable.
+        match ServerUrl::parse(url) {
+            Ok(url) if url.is_wildcard() => {
+                return Err(format!(
+                    "member {} advertises {url}, which nobody can connect to; start it with \
+                     --advertise-client-urls and --advertise-peer-urls that name its host",
+                    newcomer.name
+                ));
+            }
+            Ok(_) => {}
+            Err(reason) => return Err(format!("member {} advertises {reason}", newcomer.name)),
+        }
+    }
+    Ok(())
+}
+
+fn check_urls_are_free(member_records: &MemberRecords, newcomer: &MemberIdentity) -> Result<(), String> {
+    for known in member_records.members.values() {
+        if let Some(url) = newcomer.client_urls.iter().find(|url| is_among(&known.member.client_urls, url)) {
+            let name = &known.member.name;
+            return Err(format!(
+                "client URL {url} belongs to member {name}; choose another --advertise-client-urls, or remove \
+                 {name} first (pd-ctl member delete name {name})"
+            ));
+        }
+        if let Some(url) = newcomer.peer_urls.iter().find(|url| is_among(&known.member.peer_urls, url)) {
+            let name = &known.member.name;
+            return Err(format!(
+                "peer URL {url} belongs to member {name}; choose another --advertise-peer-urls, or remove {name} \
+                 first (pd-ctl member delete name {name})"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn is_among(urls: &[String], url: &str) -> bool {

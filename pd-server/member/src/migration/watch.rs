@@ -146,7 +146,8 @@ impl Migration {
         if switch.old_members.is_empty() {
             return Ok(false);
         }
-        let (sighting, mut trouble) = (self.reach(switch.cluster_id, &switch.old_members).await, None);
+
+        let sighting = self.reach(switch.cluster_id, &switch.old_members).await;
         if sighting.is_some() {
             heard.at = Instant::now();
             self.accepts_loss.store(false, Relaxed);
@@ -155,50 +156,12 @@ impl Migration {
             let switch = Switch { have_stopped: false, stopped: Vec::new(), ..switch };
             return self.relist(writer, &switch, switch.old_members.clone()).await.map(|_| true);
         }
-        if !switch.owns_keys && switch.permit.is_none() && !switch.have_stopped && sighting.is_none() {
-            trouble =
-                Some(Trouble::NotSeenToStop(not_seen_to_stop(&switch).map(|it| it.name.clone()).collect()));
-        }
-        match (switch.owns_keys, switch.permit.is_some(), sighting) {
-            // Sealed members were a majority, so this etcd runs on copies or on empty directories.
-            (false, true, Some(sighting)) => trouble = Some(Trouble::TwoEtcds(sighting.old.url().to_owned())),
-            (.., Some(sighting)) if sighting.fence != Some(switch.fence) => {
-                match self.is_fenced(&switch, &sighting).await {
-                    Some(true) => drop(self.relist(writer, &switch, Vec::new()).await?),
-                    Some(false) => hand_back::abandon(writer, &self.members, &switch).await?,
-                    None => {}
-                }
-            }
-            (true, _, Some(sighting)) => self.follow_old_members(writer, &switch, &sighting.old).await?,
-            (true, _, None) if heard.at.elapsed() >= SILENCE_MAX => {
-                let offers = self.offers(&switch, false).await;
-                trouble = Some(self.blocked(&switch, &offers).await)
-                    .filter(|_| writer.phase() == Phase::OldEtcdServes);
-            }
-            (true, _, None) => {}
-            (false, true, None) => {
-                let left = self.unreplaced(&switch.old_members);
-                if left != switch.old_members {
-                    self.relist(writer, &switch, left).await?;
-                }
-            }
-            (false, false, Some(sighting)) => {
-                if let Ok(leases) = sighting.old.leases().await {
-                    heard.leases = leases.into_keys().collect();
-                }
-                trouble = Some(Trouble::Frozen(sighting.old.url().to_owned()));
-            }
-            (false, false, None) if heard.at.elapsed() >= FROZEN_SILENCE_MAX => {
-                self.relist(writer, &switch, Vec::new()).await?;
-            }
-            (false, false, None) if !heard.leases.is_empty() => {
-                // A silent member may be serving clients behind a partition.
-                if !matches!(self.timestamps(&switch).await, Timestamps::Unknown(_)) {
-                    heard.leases.clear();
-                }
-            }
-            (false, false, None) => {}
-        }
+
+        let trouble = match sighting {
+            Some(sighting) => self.handle_sighting(writer, &switch, sighting, heard).await?,
+            None => self.handle_silence(writer, &switch, heard).await?,
+        };
+
         // Clients that know only the old addresses renew their leases at the frozen etcd, and must not lose
         // them here.
         for lease in &heard.leases {
@@ -206,6 +169,77 @@ impl Migration {
         }
         self.report(trouble);
         Ok(true)
+    }
+
+    /// Acts on a response of the old etcd, and returns the trouble to report.
+    async fn handle_sighting(
+        &self,
+        writer: &Writer,
+        switch: &Switch,
+        sighting: Sighting,
+        heard: &mut LastHeard,
+    ) -> Result<Option<Trouble>, KvError> {
+        // Sealed members were a majority, so this etcd runs on copies or on empty directories.
+        if !switch.owns_keys && switch.permit.is_some() {
+            return Ok(Some(Trouble::TwoEtcds(sighting.old.url().to_owned())));
+        }
+
+        if sighting.fence != Some(switch.fence) {
+            match self.is_fenced(switch, &sighting).await {
+                Some(true) => drop(self.relist(writer, switch, Vec::new()).await?),
+                Some(false) => hand_back::abandon(writer, &self.members, switch).await?,
+                None => {}
+            }
+            return Ok(None);
+        }
+
+        if switch.owns_keys {
+            self.follow_old_members(writer, switch, &sighting.old).await?;
+            return Ok(None);
+        }
+
+        if let Ok(leases) = sighting.old.leases().await {
+            heard.leases = leases.into_keys().collect();
+        }
+        Ok(Some(Trouble::Frozen(sighting.old.url().to_owned())))
+    }
+
+    /// Acts on the silence of the old etcd, and returns the trouble to report.
+    async fn handle_silence(
+        &self,
+        writer: &Writer,
+        switch: &Switch,
+        heard: &mut LastHeard,
+    ) -> Result<Option<Trouble>, KvError> {
+        if switch.owns_keys {
+            if heard.at.elapsed() < SILENCE_MAX {
+                return Ok(None);
+            }
+            let offers = self.offers(switch, false).await;
+            let blocked = self.blocked(switch, &offers).await;
+            return Ok((writer.phase() == Phase::OldEtcdServes).then_some(blocked));
+        }
+
+        if switch.permit.is_some() {
+            let left = self.unreplaced(&switch.old_members);
+            if left != switch.old_members {
+                self.relist(writer, switch, left).await?;
+            }
+            return Ok(None);
+        }
+
+        // The old etcd is frozen.
+        let trouble = (!switch.have_stopped)
+            .then(|| Trouble::NotSeenToStop(not_seen_to_stop(switch).map(|it| it.name.clone()).collect()));
+        if heard.at.elapsed() >= FROZEN_SILENCE_MAX {
+            self.relist(writer, switch, Vec::new()).await?;
+        } else if !heard.leases.is_empty() {
+            // A silent member may be serving clients behind a partition.
+            if !matches!(self.timestamps(switch).await, Timestamps::Unknown(_)) {
+                heard.leases.clear();
+            }
+        }
+        Ok(trouble)
     }
 
     /// Whether this etcd keeps tikv/pd from leading, for this group. A new tikv/pd at the addresses of a

@@ -58,7 +58,9 @@ pub async fn serve(
     let listeners = server::Listeners::bind(&config.client_urls, &config.tls).await?;
     let _temporary = config.shadow.as_ref().map(|_| TemporaryDirectory(config.data_dir.clone()));
     let mut asked_to_stop = std::pin::pin!(asked_to_stop);
-    let (waiting, begun) = (Waiting::on(&config.data_dir), CancellationToken::new());
+
+    let waiting = Waiting::on(&config.data_dir);
+    let begun = CancellationToken::new();
     tokio::spawn(server::run_before_start(listeners.clone(), waiting.clone(), begun.clone()));
     let pd = tokio::select! {
         pd = Box::pin(Pd::start_reporting(config, WallClock::default(), &waiting)) => Arc::new(pd?),
@@ -69,6 +71,7 @@ pub async fn serve(
     };
     begun.cancel();
     started(&pd);
+
     let stop = CancellationToken::new();
     let mut serving = tokio::spawn(server::run(Arc::clone(&pd), listeners, stop.clone()));
     let mut membership_end = std::pin::pin!(pd.members.membership_end());
@@ -97,6 +100,7 @@ pub async fn serve(
             }
         }
     };
+
     let promised = pd.raft.timing(PD_GROUP).promise_extension;
     if timeout(STOP_MAX, pd.stop()).await.is_err() {
         // No data is lost, because acknowledged data is in the log.
@@ -104,7 +108,13 @@ pub async fn serve(
     }
     // An older version may start on this directory next, and would not keep the rest of the promise (rule 1).
     sleep(promised).await;
+
     served.context("the server's task failed")??;
+    outcome(farewell)
+}
+
+/// The result of [`serve`] for a member that has stopped. `farewell` is set if its membership has ended.
+fn outcome(farewell: Option<MembershipEnd>) -> anyhow::Result<Option<String>> {
     match farewell {
         // The removal was requested, so the exit code is 0. With another one, a service manager would start
         // the process again.

@@ -84,24 +84,28 @@ impl Cluster {
         pd: &Pd,
         term: Term,
         keys: &Keys,
-        (standby, stored_rules): (&Arc<RuleStandby>, &RuleRecords),
+        standby: &Arc<RuleStandby>,
+        stored_rules: &RuleRecords,
         metrics: &Arc<Metrics>,
         over: &CancellationToken,
     ) -> Result<Option<Self>, KvError> {
         if pd.kv.get(&keys.cluster())?.is_none() {
             return Ok(None);
         }
+
         let stores = load_stores(&pd.kv, keys)?;
         let first = routes::first_region(&pd.kv, keys, &stores)?;
         let cluster_version = changes::read_cluster_version(&pd.kv, keys)?;
         let min_resolved = load_min_resolved(&pd.kv, keys)?;
         let seed = rand::random::<u64>();
         info!(term = term.0, seed, stores = stores.len(), %cluster_version, "the owner thread starts");
+
         // Subscribe before the settings are read, so that no change in between is missed.
         let changes = pd.replicated_config.changes();
         let settings = pd.replicated_config.now();
         let weights = stores.iter().map(|meta| (StoreId(meta.id), weights::load(&pd.kv, keys, meta.id)));
         let weights = weights.collect();
+
         let (known, loan) = pd.regions.lend();
         let clock =
             PlannerClock::start(RegionIndex::planner_start(pd.regions.now()), clock::guarded_ns(&pd.clock));
@@ -109,13 +113,16 @@ impl Cluster {
         if pd.shadow.is_some() {
             planner.become_shadow();
         }
+
         let regions = Routes::new(planner.reader(), first);
         let records = StoreRecords::new(stores, cluster_version.clone());
         let published = Stores::new(Arc::clone(records.table()), cluster_version);
         let stores = Arc::new(ArcSwap::from_pointee(published));
+
         let (requests, asked) = mpsc::channel(pd_limits::PLANNER_REQUESTS_MAX);
         let (heartbeats, batches) = mpsc::channel(pd_limits::HEARTBEAT_BATCHES_MAX);
         let owner_load = Arc::new(OwnerLoad::default());
+
         let writer = |prefix| RuleWriter::new(pd.kv.writer(term), pd.members.clone(), prefix);
         let (rules, planned_rules) = PlacementRuleOwner::load(
             Arc::clone(standby),
@@ -136,10 +143,12 @@ impl Cluster {
             requests.clone(),
         );
         let labels = Arc::new(labels);
+
         let recovery = Arc::new(UnsafeRecovery::default());
-        let (holds, growth) =
-            (Holds::load(&pd.kv, keys, Arc::clone(&pd.clock))?, Growth::load(&pd.kv, keys)?);
+        let holds = Holds::load(&pd.kv, keys, Arc::clone(&pd.clock))?;
+        let growth = Growth::load(&pd.kv, keys)?;
         let tally = Arc::default();
+
         let mut owner = Owner::new(OwnerParts {
             holds: holds.in_force(),
             tally: Arc::clone(&tally),
@@ -152,14 +161,7 @@ impl Cluster {
             labels: Arc::clone(&labels),
             min_resolved,
             stores: Arc::clone(&stores),
-            tasks: TaskContext {
-                runtime: tokio::runtime::Handle::current(),
-                writer: pd.kv.writer(term),
-                ids: pd.ids.clone(),
-                replicated_config: pd.replicated_config.clone(),
-                keys: keys.clone(),
-                requests: requests.clone(),
-            },
+            tasks: task_context(pd, term, keys, &requests),
             recovery: Arc::clone(&recovery),
             metrics: Arc::clone(metrics),
             load: Arc::clone(&owner_load),
@@ -168,6 +170,7 @@ impl Cluster {
             owner.copy_heartbeats(shadow.heartbeats());
         }
         spawn_owner(owner, loan, asked, batches, over.clone())?;
+
         let following =
             follow_configuration(requests.clone(), Arc::clone(&rules), Arc::clone(&labels), changes);
         tokio::spawn(over.clone().run_until_cancelled_owned(following));
@@ -177,6 +180,7 @@ impl Cluster {
             let followed = reach.clone().follow(Arc::clone(&stores), requests.clone());
             tokio::spawn(over.clone().run_until_cancelled_owned(followed));
         }
+
         Ok(Some(Self {
             requests,
             members: pd.members.clone(),
@@ -309,6 +313,17 @@ impl Cluster {
         request: impl FnOnce(oneshot::Sender<T>) -> Request,
     ) -> Result<T, CallError> {
         requests::ask(&self.requests, request).await
+    }
+}
+
+fn task_context(pd: &Pd, term: Term, keys: &Keys, requests: &mpsc::Sender<Request>) -> TaskContext {
+    TaskContext {
+        runtime: tokio::runtime::Handle::current(),
+        writer: pd.kv.writer(term),
+        ids: pd.ids.clone(),
+        replicated_config: pd.replicated_config.clone(),
+        keys: keys.clone(),
+        requests: requests.clone(),
     }
 }
 

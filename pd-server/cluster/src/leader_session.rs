@@ -195,14 +195,8 @@ impl LeaderSession {
     /// Starts the owner of the cluster, if the group has one. Call it on a thread of a runtime that may
     /// block: right after the start of this member, it waits until all Regions are read from the disk.
     fn start_cluster(&self, rules: &RuleRecords) -> Result<(), KvError> {
-        let cluster = Cluster::start(
-            &self.pd,
-            self.term,
-            &self.keys,
-            (&self.standby, rules),
-            &self.metrics,
-            &self.over,
-        )?;
+        let cluster =
+            Cluster::start(&self.pd, self.term, &self.keys, &self.standby, rules, &self.metrics, &self.over)?;
         let cluster = cluster.map(Arc::new);
         if let Some(cluster) = cluster.as_ref().filter(|_| self.pd.shadow.is_none()) {
             let dr_leader = DrLeader {
@@ -561,45 +555,21 @@ async fn follow(
             let is_current = session.term == state.term && session.cluster_id == pd.cluster_id();
             state.ready && is_current && !session.over.is_cancelled()
         });
-        let ended = running.filter(|_| !is_valid);
+        if let Some(session) = running.filter(|_| !is_valid) {
+            end_session(&session, &sessions, &metrics);
+        }
+
         let mut retry = None;
-        if !is_valid {
-            if let Some(session) = ended {
-                let term = session.term;
-                // Apart from a restart, only the owner's thread cancels a session before this point.
-                if session.over.is_cancelled() && !session.restarts.load(Relaxed) {
-                    metrics.planner_deaths.inc();
-                    error!(term = term.0, "the owner thread panicked; a new one starts");
-                }
-                sessions.end();
-                metrics.session_over();
-                info!(term = term.0, "leader term ended");
-            }
-            if state.ready {
-                // A group without a configuration gets one first, because everything else depends on it.
-                let writer = pd.kv.writer(state.term);
-                let mut configured = pd.replicated_config.seed(&writer).await;
-                if configured.is_ok() {
-                    configured = pd.replicated_config.take_over_scheduler_records(&writer).await;
-                }
-                let begun = match configured {
-                    Ok(()) => {
-                        let (leader, term, metrics) = (Arc::clone(&pd), state.term, Arc::clone(&metrics));
-                        let standby = Arc::clone(&standby);
-                        let begin = move |_: &Kv| LeaderSession::begin(leader, term, metrics, standby);
-                        pd.kv.off_thread(begin).await.map_err(ConfigChangeError::from)
-                    }
-                    Err(error) => Err(error),
-                };
-                match begun {
-                    Ok(session) => sessions.begin(session),
-                    Err(error) => {
-                        warn!(term = state.term.0, %error, "the leader term cannot begin; trying again");
-                        retry = Some(RETRY);
-                    }
+        if !is_valid && state.ready {
+            match new_session(&pd, state.term, &metrics, &standby).await {
+                Ok(session) => sessions.begin(session),
+                Err(error) => {
+                    warn!(term = state.term.0, %error, "the leader term cannot begin; trying again");
+                    retry = Some(RETRY);
                 }
             }
         }
+
         let over = sessions.begun.borrow().as_ref().map(|session| session.over.clone());
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { break },
@@ -612,6 +582,37 @@ async fn follow(
         }
     }
     sessions.end();
+}
+
+fn end_session(session: &LeaderSession, sessions: &Published, metrics: &Metrics) {
+    let term = session.term;
+    // Apart from a restart, only the owner's thread cancels a session before this point.
+    if session.over.is_cancelled() && !session.restarts.load(Relaxed) {
+        metrics.planner_deaths.inc();
+        error!(term = term.0, "the owner thread panicked; a new one starts");
+    }
+
+    sessions.end();
+    metrics.session_over();
+    info!(term = term.0, "leader term ended");
+}
+
+async fn new_session(
+    pd: &Arc<Pd>,
+    term: Term,
+    metrics: &Arc<Metrics>,
+    standby: &Arc<RuleStandby>,
+) -> Result<LeaderSession, ConfigChangeError> {
+    // A group without a configuration gets one first, because everything else depends on it.
+    let writer = pd.kv.writer(term);
+    pd.replicated_config.seed(&writer).await?;
+    pd.replicated_config.take_over_scheduler_records(&writer).await?;
+
+    let leader = Arc::clone(pd);
+    let metrics = Arc::clone(metrics);
+    let standby = Arc::clone(standby);
+    let begin = move |_: &Kv| LeaderSession::begin(leader, term, metrics, standby);
+    pd.kv.off_thread(begin).await.map_err(ConfigChangeError::from)
 }
 
 fn of_term(session: &Option<Arc<LeaderSession>>, term: Term) -> Option<Arc<LeaderSession>> {

@@ -23,8 +23,10 @@ enum Amount<'a> {
 /// What is limited, the limit per connection, the limit in total, and what happens beyond it.
 #[rustfmt::skip]
 fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
-    let (exhausted, too_many) = ("`RESOURCE_EXHAUSTED`", "429, `RESOURCE_EXHAUSTED`");
+    let exhausted = "`RESOURCE_EXHAUSTED`";
+    let too_many = "429, `RESOURCE_EXHAUSTED`";
     let retry = "503 with `Retry-After: 5`";
+
     vec![
         ("client connections", Any, Total(&limits.connections), "wait; role `read`: 429, `RESOURCE_EXHAUSTED`, closed"),
         ("connections per client address", Any, Count(CONNECTIONS_PER_ADDRESS_MAX), "closed"),
@@ -34,13 +36,16 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("concurrent requests with the role `read`", Any, Total(&limits.read_requests), too_many),
         ("member connections per peer URL", Any, Count(MEMBER_CONNECTIONS_MAX), "wait"),
         ("unidentified connections per peer URL", Any, Count(OPENING_CONNECTIONS_MAX), "the oldest is closed"),
+
         ("timeout for the first request and each HTTP/1 header", Time(HEADER_WITHIN), Any, "closed"),
         ("receive timeout for a body or message", Time(RECEIVED_WITHIN), Any, "408, `DEADLINE_EXCEEDED`"),
         ("minimum read rate of a client", Rate(READ_BYTES_MIN, READ_WITHIN), Any, "closed"),
         ("gRPC send timeout", Time(READ_WITHIN), Any, "the call is cancelled"),
+
         ("HTTP request body", Bytes(BODY_BYTES_MAX), Total(&limits.bodies), "413; in total 429"),
         ("body with rules or key ranges", Bytes(RULES_BODY_BYTES_MAX), Total(&limits.rule_bodies), "413; in total 429"),
         ("length of a CPU profile", Time(PROFILE_MAX), Any, "400"),
+
         ("gRPC message", Bytes(MESSAGE_BYTES_MAX), Any, "rejected"),
         ("`StoreHeartbeat` during unsafe recovery", Bytes(REPORT_BYTES_MAX), Any, "rejected"),
         ("incomplete message that does not count", Bytes(LARGE_MESSAGE_BYTES), Any, "counts in full"),
@@ -49,9 +54,11 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("HTTP/2 receive window", Bytes(CONNECTION_WINDOW_BYTES as usize), Any, "the client waits"),
         ("concurrent gRPC calls", Count(CALLS_MAX as usize), Any, "wait in the client"),
         ("calls being forwarded to the leader", Any, Total(&limits.forwarded_calls), exhausted),
+
         ("watches", Any, Total(&limits.watches), exhausted),
         ("watches per client address", Any, Count(WATCHES_PER_ADDRESS_MAX), exhausted),
         ("watches per etcd stream", Count(WATCHES_PER_CALL_MAX), Any, "cancelled with a reason"),
+
         ("response that does not count", Bytes(UNCOUNTED_RESPONSE_BYTES), Any, "counts as small"),
         ("small response", Bytes(SMALL_RESPONSE_BYTES), Any, "counts as large"),
         ("unread large gRPC responses", Bytes(UNREAD_BYTES_MAX), Total(&limits.large_responses), "wait"),
@@ -60,13 +67,16 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("large responses under `/pd/api/v1`", Any, Total(&limits.v1_responses), retry),
         ("large responses under `/pd/api/v2`", Any, Total(&limits.v2_responses), retry),
         ("large responses of the web page", Any, Total(&limits.page_responses), retry),
+
         ("requests for the web page's files, lists and streams", Any, Total(&limits.page_requests), "wait until they time out"),
         ("other requests under `/pd/api/v2` and `/dashboard`", Any, Total(&limits.v2_requests), "wait until they time out"),
         ("duration of a read under `/pd/api/v2`, except forecasts and `ok-to-stop`", Any, Time(QUICK_REQUEST_MAX), "`BUSY`"),
         ("duration of a write under `/pd/api/v2`", Any, Time(SLOW_REQUEST_MAX), "`BUSY`"),
+
         ("requests queued for the planner", Any, Count(PLANNER_REQUESTS_MAX), "wait"),
         ("Region heartbeat batches queued for the planner", Any, Count(HEARTBEAT_BATCHES_MAX), "the streams wait"),
         ("Regions with a queued heartbeat", Count(HEARTBEATS_KEPT_MAX), Any, "the store waits"),
+
         ("reads of long key ranges or hot Region history", Any, Total(&limits.long_reads), "wait"),
         ("passes over many Regions", Any, Total(&limits.region_passes), "wait"),
         ("requests for `why`, `loss` and `map`", Any, Total(&limits.questions), "`BUSY`"),
@@ -74,8 +84,10 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("planning time of a forecast", Any, Time(FORECAST_PLANNING_MAX), "it shows the first moves"),
         ("etcd snapshots", Any, Total(&limits.snapshots), exhausted),
         ("log searches and reads of system information", Any, Total(&limits.diagnostics), exhausted),
+
         ("passwords being hashed", Any, Total(&limits.passwords), "wait"),
         ("queued passwords per client address", Any, Count(PASSWORDS_PER_ADDRESS_MAX), "wait behind other addresses"),
+
         ("state reads for the web page, metrics and health", Any, Count(DISPLAY_READS_MAX), "the value is omitted"),
         ("unapplied etcd and MetaStorage transactions", Any, Total(&limits.transactions), "wait"),
         ("keys and values in a sorted read", Bytes(SORTED_BYTES_MAX), Any, exhausted),

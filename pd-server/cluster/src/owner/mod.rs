@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use pd_kv::keys::{self, Keys};
-use pd_kv::state::{Op, Txn, Writer};
+use pd_kv::state::{KvError, Op, Txn, Writer};
 use pd_records::config::schedulers::RangeJobs;
 use pd_records::config::{Draft, ReplicatedConfig};
 use pd_records::ids::Ids;
@@ -35,7 +35,7 @@ use self::clock::{PlannerClock, guarded_ns};
 use self::ids::WaitingForIds;
 use self::load::OwnerLoad;
 use self::requests::{CallError, HeartbeatBatch, Request, StoreResponse};
-use self::streams::{HeartbeatStreams, SendResult, StoreMessage, Unbound};
+use self::streams::{HeartbeatStreams, Outbox, SendResult, StoreMessage, Unbound};
 use crate::metrics::Metrics;
 use crate::operators::log::OperatorLog;
 use crate::operators::tally::OperatorTally;
@@ -251,45 +251,31 @@ impl Owner {
         let now = self.now();
         match request {
             Request::Store(store_change) => self.writes.push(*store_change),
+            Request::StoreWritten(result) => self.store_written(result),
+            Request::StoreHeartbeat { stats, reply } => {
+                let _ = reply.send(self.store_heartbeat(now, *stats));
+            }
+            Request::Summaries(reply) => {
+                let ids = self.records.table().keys();
+                let _ =
+                    reply.send(ids.filter_map(|id| self.planner.store_summary(now, StoreId(*id))).collect());
+            }
+
+            Request::StreamBound { store, outbox, is_certain } => {
+                self.bind_stream(now, store, outbox, is_certain)
+            }
+            Request::StreamClosed { store, outbox } => self.unbind_stream(now, store, &outbox),
+            Request::CopiedHeartbeats(heartbeats) => self.copy_heartbeats(heartbeats),
+
             Request::MinResolved { stores, reply } => {
                 let _ =
                     reply.send(self.min_resolved.view(self.records.table(), &stores, |id| self.leads(id)));
             }
-            Request::StoreHeartbeat { stats, reply } => {
-                let _ = reply.send(self.store_heartbeat(now, *stats));
-            }
-            Request::CopiedHeartbeats(heartbeats) => self.copy_heartbeats(heartbeats),
             Request::MinResolvedTs { store, ts, reply } => {
-                let known = self.records.get(store).map(|_| ()).map_err(CallError::from);
-                if known.is_ok() {
-                    self.min_resolved.report(store, ts);
-                }
-                let _ = reply.send(known);
+                let _ = reply.send(self.report_min_resolved(store, ts));
             }
-            Request::StreamBound { store, outbox, is_certain } => {
-                if self.streams.bind(store, outbox, is_certain) {
-                    self.metrics.stores.of(store).binds.fetch_add(1, Relaxed);
-                    self.planner.handle_stream_opened(now, StoreId(store));
-                }
-                self.metrics.heartbeat_streams.set(self.streams.len() as i64);
-            }
-            Request::StreamClosed { store, outbox } => {
-                match self.streams.unbind(store, &outbox) {
-                    Unbound::Unchanged => {}
-                    // The stream that has ended may have received commands for this store.
-                    Unbound::Replaced => self.planner.handle_stream_opened(now, StoreId(store)),
-                    Unbound::Last => {
-                        self.planner.handle_stream_closed(now, StoreId(store));
-                        // The store is silent from now on. Its last heartbeat is stored, so that the next
-                        // leader knows when the silence began.
-                        if self.records.heartbeat_to_keep(store).is_some() {
-                            self.writes.push(StoreChange::Heartbeat(store));
-                        }
-                    }
-                }
-                self.metrics.heartbeat_streams.set(self.streams.len() as i64);
-            }
-            Request::AskSplit(ask) => self.ask_split(ask),
+            Request::MinResolvedWritten { ts, result } => self.min_resolved_written(ts, result),
+
             Request::AddOperator(ask) => self.add_operator(ask),
             Request::Operators(reply) => {
                 let record = |view| self.running(view);
@@ -302,6 +288,14 @@ impl Owner {
             Request::OperatorRecords(reply) => {
                 let _ = reply.send(self.operators.records(now));
             }
+            Request::OperatorLog(reply) => {
+                let _ = reply.send(self.operators.view(now));
+            }
+
+            Request::AskSplit(ask) => self.ask_split(ask),
+            Request::IdsReserved(result) => self.ids_reserved(now, result),
+            Request::IdsChecked { highest, raised } => self.ids_checked(highest, raised),
+
             Request::Reconfigure(reply) => {
                 self.reconfigure(now);
                 if let Some(reply) = reply {
@@ -309,26 +303,46 @@ impl Owner {
                 }
             }
             Request::Plan(work) => work(&mut self.planner, now),
-            Request::Summaries(reply) => {
-                let ids = self.records.table().keys();
-                let _ =
-                    reply.send(ids.filter_map(|id| self.planner.store_summary(now, StoreId(*id))).collect());
-            }
-            Request::OperatorLog(reply) => {
-                let _ = reply.send(self.operators.view(now));
-            }
-            Request::StoreWritten(result) => self.store_written(result),
-            Request::MinResolvedWritten { ts, result } => {
-                self.min_resolved_in_flight = false;
-                match result {
-                    Ok(()) => self.min_resolved.persisted(ts),
-                    Err(error) => {
-                        warn!(%error, ts, "the lowest resolved timestamp was not written; trying again");
-                    }
+        }
+    }
+
+    fn bind_stream(&mut self, now: Time, store: u64, outbox: Outbox, is_certain: bool) {
+        if self.streams.bind(store, outbox, is_certain) {
+            self.metrics.stores.of(store).binds.fetch_add(1, Relaxed);
+            self.planner.handle_stream_opened(now, StoreId(store));
+        }
+        self.metrics.heartbeat_streams.set(self.streams.len() as i64);
+    }
+
+    fn unbind_stream(&mut self, now: Time, store: u64, outbox: &Outbox) {
+        match self.streams.unbind(store, outbox) {
+            Unbound::Unchanged => {}
+            // The stream that has ended may have received commands for this store.
+            Unbound::Replaced => self.planner.handle_stream_opened(now, StoreId(store)),
+            Unbound::Last => {
+                self.planner.handle_stream_closed(now, StoreId(store));
+                // The store is silent from now on. Its last heartbeat is stored, so that the next leader
+                // knows when the silence began.
+                if self.records.heartbeat_to_keep(store).is_some() {
+                    self.writes.push(StoreChange::Heartbeat(store));
                 }
             }
-            Request::IdsReserved(result) => self.ids_reserved(now, result),
-            Request::IdsChecked { highest, raised } => self.ids_checked(highest, raised),
+        }
+        self.metrics.heartbeat_streams.set(self.streams.len() as i64);
+    }
+
+    fn report_min_resolved(&mut self, store: u64, ts: u64) -> Result<(), CallError> {
+        // Rejects an unknown store.
+        self.records.get(store)?;
+        self.min_resolved.report(store, ts);
+        Ok(())
+    }
+
+    fn min_resolved_written(&mut self, ts: u64, result: Result<(), KvError>) {
+        self.min_resolved_in_flight = false;
+        match result {
+            Ok(()) => self.min_resolved.persisted(ts),
+            Err(error) => warn!(%error, ts, "the lowest resolved timestamp was not written; trying again"),
         }
     }
 
@@ -397,7 +411,7 @@ impl Owner {
         self.publish();
     }
 
-    fn store_written(&mut self, result: Result<bool, pd_kv::state::KvError>) {
+    fn store_written(&mut self, result: Result<bool, KvError>) {
         if let Err(error) = &result {
             warn!(%error, "a store's record was not written");
         }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
-use http::uri::{Authority, Scheme};
+use http::uri::{Authority, InvalidUriParts, Scheme};
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body as _, Frame};
@@ -180,18 +180,9 @@ impl Forwarder {
             );
             Status::resource_exhausted(text)
         })?;
-        request.headers_mut().remove(FORWARDED_HOST);
-        request.headers_mut().insert(FORWARDED, HeaderValue::from_static("true"));
-        forward_certificate(connection.certificate.as_deref(), request.headers_mut());
-        let client = context.author(request.headers()).address;
-        if let Ok(client) = HeaderValue::from_str(&client) {
-            request.headers_mut().insert(FORWARDED_FOR, client);
-        }
-        request.headers_mut().remove(http::header::HOST);
-        *request.version_mut() = Version::HTTP_2;
-        let mut parts = std::mem::take(request.uri_mut()).into_parts();
-        (parts.scheme, parts.authority) = (Some(Scheme::HTTP), Some(to.clone()));
-        *request.uri_mut() = Uri::from_parts(parts).map_err(|error| Status::internal(error.to_string()))?;
+
+        mark_as_forwarded(request.headers_mut(), context);
+        readdress(&mut request, &to).map_err(|error| Status::internal(error.to_string()))?;
         let unreachable = |error: &dyn Display| {
             debug!(%to, %error, "the call was not forwarded");
             if errors::apply_to(rpc.path) {
@@ -200,11 +191,13 @@ impl Forwarder {
             // Clients look for "not leader" and then ask the members for the leader.
             Status::unavailable(format!("not leader: cannot reach the leader at {to}"))
         };
+
         let (request, is_small_write) = small_writes::recognize(rpc, context, request).await?;
         if is_small_write {
             let response = small_writes::send(&self.small_writes, request, permit).await;
             return response.map_err(|error| unreachable(&error));
         }
+
         let state = ConnectionState::of(context);
         let sent = state.leader_channel.get_or_init(|| leader_channel(&self.pd.config.tls)).request(request);
         // A connection stays on the threads that open it and may carry timestamps later, so low-priority
@@ -216,10 +209,34 @@ impl Forwarder {
         } else {
             sent.await
         };
+
         let mut response = response.map_err(|error| unreachable(&error))?.map(Body::new);
         response.extensions_mut().insert(ResponseGuards::from(permit));
         Ok(response)
     }
+}
+
+/// Tells the leader who the client is, and that the call must not be forwarded again.
+fn mark_as_forwarded(headers: &mut HeaderMap, context: &RequestContext) {
+    headers.remove(FORWARDED_HOST);
+    headers.insert(FORWARDED, HeaderValue::from_static("true"));
+    forward_certificate(context.connection().certificate.as_deref(), headers);
+    let client = context.author(headers).address;
+    if let Ok(client) = HeaderValue::from_str(&client) {
+        headers.insert(FORWARDED_FOR, client);
+    }
+}
+
+/// Turns a request to this member into an HTTP/2 request to `to`.
+fn readdress(request: &mut Request<axum::body::Body>, to: &Authority) -> Result<(), InvalidUriParts> {
+    request.headers_mut().remove(http::header::HOST);
+    *request.version_mut() = Version::HTTP_2;
+
+    let mut parts = std::mem::take(request.uri_mut()).into_parts();
+    parts.scheme = Some(Scheme::HTTP);
+    parts.authority = Some(to.clone());
+    *request.uri_mut() = Uri::from_parts(parts)?;
+    Ok(())
 }
 
 /// Passes a stream on until `ended` resolves or the leader's connection breaks, and then sends `status`.

@@ -2,6 +2,7 @@
 //! heartbeats.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -81,22 +82,42 @@ pub fn write_progress(out: &mut Families, table: &StoreTable, planned: &PlannerM
     });
 }
 
+/// The counts of a store, with the values of its labels.
+struct CountedStore<'a> {
+    id: String,
+    address: &'a str,
+    counts: Arc<StoreCounts>,
+}
+
 /// Writes what this process has counted for each store of the table.
 pub fn write_counts(out: &mut Families, metrics: &Metrics, table: &StoreTable) {
-    type Statuses<'a> = &'a [(&'a str, fn(&StoreCounts) -> &AtomicU64)];
     let stores: Vec<_> = table
         .iter()
-        .map(|(id, record)| (id.to_string(), record.meta.address.as_str(), metrics.stores.of(*id)))
+        .map(|(id, record)| CountedStore {
+            id: id.to_string(),
+            address: record.meta.address.as_str(),
+            counts: metrics.stores.of(*id),
+        })
         .collect();
+    write_counters(out, &stores);
+    write_histograms(out, &stores);
+
+    let help = "Seconds that a store heartbeat covers.";
+    out.histogram("pd_scheduler_store_heartbeat_interval_hist", help, &metrics.store_intervals.tally(), 1.0);
+}
+
+fn write_counters(out: &mut Families, stores: &[CountedStore<'_>]) {
+    type Statuses<'a> = &'a [(&'a str, fn(&StoreCounts) -> &AtomicU64)];
     let mut counters = |name: &str, help: &str, kind: &str, statuses: Statuses<'_>| {
         let mut family = out.counters(name, help);
-        for (store, address, counts) in &stores {
+        for CountedStore { id: store, address, counts } in stores {
             for (status, count) in statuses {
                 let labels = [("address", *address), ("store", store), ("type", kind), ("status", status)];
                 family.put(&labels, count(counts).load(Relaxed) as f64);
             }
         }
     };
+
     counters(
         "pd_scheduler_region_heartbeat",
         "Region heartbeats that the planner accepted (ok) or rejected (err), and opened streams (bind).",
@@ -115,12 +136,16 @@ pub fn write_counts(out: &mut Families, metrics: &Metrics, table: &StoreTable) {
         "report",
         &[("ok", |c| &c.buckets_taken), ("err", |c| &c.buckets_refused)],
     );
+}
+
+fn write_histograms(out: &mut Families, stores: &[CountedStore<'_>]) {
     let mut times = |name: &str, help: &str, took: fn(&StoreCounts) -> &Durations| {
         let mut family = out.histograms(name, help);
-        for (store, address, counts) in &stores {
+        for CountedStore { id: store, address, counts } in stores {
             family.tally(&[("address", address), ("store", store)], &took(counts).tally(), 1e-9);
         }
     };
+
     times(
         "pd_scheduler_handle_region_heartbeat_duration_seconds",
         "Time that the planner needs for a Region heartbeat, as the mean of a batch.",
@@ -136,17 +161,16 @@ pub fn write_counts(out: &mut Families, metrics: &Metrics, table: &StoreTable) {
         "Time that the owner thread needs for a store heartbeat.",
         |counts| &counts.store_heartbeats_took,
     );
+
     let help = "Time that a report of Region buckets covers.";
     let mut family = out.histograms("pd_server_bucket_report_interval_seconds", help);
-    for (store, address, counts) in &stores {
+    for CountedStore { id: store, address, counts } in stores {
         let intervals = counts.bucket_intervals.tally();
         // Most clusters have no buckets.
         if intervals.count > 0 {
             family.tally(&[("address", address), ("store", store)], &intervals, 1.0);
         }
     }
-    let help = "Seconds that a store heartbeat covers.";
-    out.histogram("pd_scheduler_store_heartbeat_interval_hist", help, &metrics.store_intervals.tally(), 1.0);
 }
 
 fn counted(stats: &StoreHeartbeat, summary: &StoreSummary) -> Vec<TypedNumber> {

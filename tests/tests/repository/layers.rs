@@ -74,6 +74,14 @@ fn the_planner_links_no_crate_with_side_effects() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn raft_core_links_no_database() -> Result<()> {
+    let tree = cargo("tree -p raft-core -e normal --prefix none --format {p}")?;
+    let used: Vec<&str> = tree.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    ensure!(used.contains(&"disk") && !used.contains(&"redb") && !used.contains(&"sled"), "{tree}");
+    Ok(())
+}
+
 fn cargo(arguments: &str) -> Result<String> {
     let program = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let output =

@@ -18,7 +18,8 @@ use crate::inbox::{AppliedReport, ChangeOutcome, Control, Inbox, Reply};
 use crate::snapshots::FileJob;
 use crate::stall::ApplyProgress;
 use crate::{
-    Applied, Committed, Mark, Outcome, ProposeError, StateMachine, UnknownEntry, convert, membership,
+    Applied, Committed, FatalError, Mark, Outcome, ProposeError, StateMachine, UnknownEntry, convert, fatal,
+    membership,
 };
 
 /// Work for the apply thread. The Raft thread limits how many bytes of entries it queues for each group.
@@ -90,6 +91,7 @@ impl Apply {
     /// Returns when the Raft thread has ended.
     pub fn run(mut self, progress: &ApplyProgress) {
         while let Ok(job) = self.jobs.recv() {
+            fatal::stop_if_failed();
             self.work(job);
             progress.job_finished();
         }
@@ -250,8 +252,9 @@ impl Machine {
         if outcomes.len() != positions.len() {
             // No I/O error causes this. It is a bug in the state machine.
             let (expected, got) = (positions.len(), outcomes.len());
-            tracing::error!(group, expected, got, "entries without their outcomes: the process ends");
-            std::process::abort();
+            fatal::internal(&format!(
+                "the state machine of group {group} returned {got} outcomes for {expected} entries"
+            ));
         }
         let mut change = run.change;
         let last = positions.len() - 1;
@@ -307,10 +310,11 @@ pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     entry.data.len() + entry.context.len() + std::mem::size_of::<Entry>()
 }
 
-/// Ends the process on an error. A member that skips an entry is worse than one that is down.
+/// Any error is fatal, because a member that skips an entry is worse than one that is down.
 fn or_end<T>(group: u64, what: &str, result: io::Result<T>) -> T {
     result.unwrap_or_else(|error| match error.downcast::<UnknownEntry>() {
         Ok(error) => {
+            fatal::divert(FatalError::UnknownEntry { group, entry: error.clone() });
             tracing::error!(
                 group,
                 %error,

@@ -20,7 +20,7 @@ use crate::inbox::{Control, Create, Input, NotTaken, Wanted};
 use crate::log::LogWriter;
 use crate::snapshots::{self, FileJob, ReceivedFile};
 use crate::start::{self, Redo};
-use crate::{BootTime, Busy, DelayKind, Error, ProposeError, Result};
+use crate::{BootTime, Busy, DelayKind, Error, ProposeError, Result, fatal};
 
 /// Interval between two searches for old log files. A search costs little when there are none.
 const PURGE_EVERY_MS: Threshold = Threshold { name: "ms between log purges", usual: 10_000, smallest: 200 };
@@ -75,10 +75,11 @@ impl Driver {
         }
     }
 
-    /// Runs until it receives [`Control::Stop`].
+    /// Runs until it receives [`Control::Stop`], or another thread has had a fatal error.
     pub fn run(mut self) {
         loop {
             let (control, inputs) = self.wait_for_work();
+            fatal::stop_if_failed();
             self.read_clock();
             for call in control {
                 if !self.control(call) {
@@ -152,8 +153,7 @@ impl Driver {
     }
 
     fn stop(&mut self) {
-        self.shared.inbox.close();
-        self.shared.groups.write().clear();
+        self.shared.close();
         for group in self.groups.values_mut() {
             group.end();
         }
@@ -418,6 +418,13 @@ impl Driver {
                 }
             }
         }
+    }
+}
+
+impl Drop for Driver {
+    /// After a fatal error, the Raft thread unwinds without [`Driver::stop`].
+    fn drop(&mut self) {
+        self.shared.close();
     }
 }
 

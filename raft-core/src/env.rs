@@ -14,7 +14,7 @@ use crate::inbox::Inbox;
 use crate::log::{Log, WriteBatch};
 use crate::snapshots::FileJob;
 use crate::stall::StallDetector;
-use crate::{BootTime, Counters, Transport};
+use crate::{BootTime, Counters, Transport, fatal};
 
 /// Belongs to the Raft thread, which lends it to one group at a time.
 pub(crate) struct Env {
@@ -38,20 +38,18 @@ pub(crate) struct Env {
 }
 
 impl Env {
-    /// Sends a job to the apply thread. That thread ends only after this one, or with the whole process.
+    /// Sends a job to the apply thread. That thread ends only after this one, or after a fatal error.
     pub fn apply(&self, job: Job) {
         self.stalls.job_queued();
         if self.apply.send(job).is_err() {
-            tracing::error!("the apply thread is gone: the process ends");
-            std::process::abort();
+            fatal::internal("the apply thread is gone");
         }
     }
 
     /// Sends a job to the threads that work on files.
     pub fn files(&self, job: FileJob) {
         if self.files.send(job).is_err() {
-            tracing::error!("the snapshot threads are gone: the process ends");
-            std::process::abort();
+            fatal::internal("the snapshot threads are gone");
         }
     }
 }

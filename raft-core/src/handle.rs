@@ -1,7 +1,6 @@
 //! The interface of this crate: a [`Runtime`] owns the threads, and callers use it through a [`Handle`].
 
 use std::collections::HashMap;
-use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
@@ -19,6 +18,7 @@ use crate::apply::Apply;
 use crate::delays::Delays;
 use crate::driver::{self, Driver};
 use crate::env::Env;
+use crate::fatal::Supervisor;
 use crate::group::Published;
 use crate::inbox::{Control, Create, Inbox, Input, Payload, Proposal};
 use crate::log::{Log, LogWriter, WriteBatch};
@@ -27,13 +27,15 @@ use crate::stall::{ApplyProgress, StallDetector};
 use crate::start;
 use crate::{
     BootTime, Counters, Delay, Error, GroupConfig, GroupStatus, Lease, ProposeError, Result, RuntimeConfig,
-    StateMachine, SurvivorState, Timing, Transport,
+    RuntimeOptions, StateMachine, SurvivorState, Timing, Transport,
 };
 
 /// Owns the threads of one Raft runtime. Dropping it stops them after the current round.
 pub struct Runtime {
     handle: Handle,
-    log: Log,
+    /// `None` only while the runtime is dropped.
+    log: Option<Log>,
+    supervisor: Supervisor,
     // In the order in which they end: the Raft thread, the log thread, the apply thread, the file threads.
     threads: Vec<JoinHandle<()>>,
 }
@@ -105,14 +107,34 @@ impl Runtime {
         transport: Arc<dyn Transport>,
         orphan: Box<dyn FnMut(Envelope) + Send>,
     ) -> Result<Self> {
+        Self::start_with(config, transport, RuntimeOptions::default().space(space.clone()).on_orphan(orphan))
+    }
+
+    /// Opens the log and starts the threads, with a handler for fatal errors or other options.
+    pub fn start_with(
+        config: RuntimeConfig,
+        transport: Arc<dyn Transport>,
+        options: RuntimeOptions,
+    ) -> Result<Self> {
+        let RuntimeOptions { space, on_orphan, on_fatal } = options;
+        let supervisor = Supervisor::new(on_fatal);
+        let started = supervisor.run(|| Self::launch(&space, &config, transport, on_orphan, &supervisor));
+        started.unwrap_or(Err(Error::Stopped))
+    }
+
+    fn launch(
+        space: &Arc<Space>,
+        config: &RuntimeConfig,
+        transport: Arc<dyn Transport>,
+        orphan: Box<dyn FnMut(Envelope) + Send>,
+        supervisor: &Supervisor,
+    ) -> Result<Self> {
+        let log_dir = directory(config.dir.join("log"))?;
+        let snapshot_dir = directory(config.dir.join("snap"))?;
         let counters = Arc::new(Counters::default());
-        let (log_dir, snapshot_dir) = (config.dir.join("log"), config.dir.join("snap"));
-        for dir in [&log_dir, &snapshot_dir] {
-            disk::create_directory(dir)
-                .map_err(|e| Error::Folder { dir: dir.display().to_string(), reason: e.to_string() })?;
-        }
         let log = Log::open(&log_dir, space, counters.clone())?;
         driver::clear_snapshots(&snapshot_dir, &log)?;
+
         let inbox = Arc::new(Inbox::new(config.inbox));
         let (apply_jobs, apply_queue) = mpsc::channel();
         let (file_jobs, file_queue) = mpsc::channel();
@@ -128,6 +150,7 @@ impl Runtime {
             apply_progress: apply_progress.clone(),
             delays: Arc::default(),
         });
+
         let env = Env {
             now: BootTime::now(),
             tick: config.tick,
@@ -143,7 +166,6 @@ impl Runtime {
             snapshot_dir: snapshot_dir.clone(),
             space: space.clone(),
         };
-        let name = |role: &str| format!("raft-{}-{role}", config.name);
         let apply = Apply::new(apply_queue, inbox.clone(), file_jobs, space.cipher().clone());
         let files = Files {
             jobs: Arc::new(Mutex::new(file_queue)),
@@ -153,19 +175,22 @@ impl Runtime {
             dir: snapshot_dir,
             space: space.clone(),
         };
-        // raft-rs with our storage is not `Send`, so the driver is created on its own thread.
+
+        let name = |role: &str| format!("raft-{}-{role}", config.name);
         let driver_shared = shared.clone();
         let (writer, write) = LogWriter::new(log.clone());
         let mut threads = vec![
-            spawn(name("main"), move || Driver::new(env, driver_shared, writer, orphan).run())?,
-            spawn(name("log"), write)?,
-            spawn(name("apply"), move || apply.run(&apply_progress))?,
+            // raft-rs with our storage is not `Send`, so the driver is created on its own thread.
+            supervisor.spawn(name("main"), move || Driver::new(env, driver_shared, writer, orphan).run())?,
+            supervisor.spawn(name("log"), write)?,
+            supervisor.spawn(name("apply"), move || apply.run(&apply_progress))?,
         ];
         for n in 0..snapshots::THREADS {
             let files = files.clone();
-            threads.push(spawn(name(&format!("files{n}")), move || files.run())?);
+            threads.push(supervisor.spawn(name(&format!("files{n}")), move || files.run())?);
         }
-        Ok(Self { handle: Handle { shared }, log, threads })
+
+        Ok(Self { handle: Handle { shared }, log: Some(log), supervisor: supervisor.clone(), threads })
     }
 
     /// The handle through which callers use this runtime.
@@ -175,7 +200,7 @@ impl Runtime {
 
     /// Groups that have a log here. Their owner restarts them.
     pub fn groups_on_disk(&self) -> Vec<u64> {
-        self.log.groups()
+        self.log.as_ref().map(Log::groups).unwrap_or_default()
     }
 
     /// Whether the log of a group is empty, except perhaps for a vote. If so, this member has acknowledged no
@@ -184,7 +209,8 @@ impl Runtime {
     /// # Errors
     /// The log of the group cannot be read.
     pub fn is_log_empty(&self, group: u64) -> Result<bool> {
-        Ok(self.log.find(group)?.is_none_or(|found| start::unused(&found)))
+        let log = self.log.as_ref().ok_or(Error::Stopped)?;
+        Ok(log.find(group)?.is_none_or(|found| start::unused(&found)))
     }
 
     /// Stops after the current round, and waits for the threads. Afterwards, the log directory can be opened
@@ -201,9 +227,13 @@ impl Drop for Runtime {
         let (nobody, _) = mpsc::channel();
         *self.handle.shared.files.lock() = nobody;
         for thread in self.threads.drain(..) {
-            // A panic in the thread has already ended the process.
+            // A panic in the thread has already been handled as a fatal error.
             let _ = thread.join();
         }
+
+        // Closing the log syncs it, which can fail too.
+        let log = self.log.take();
+        self.supervisor.run(|| drop(log));
     }
 }
 
@@ -364,8 +394,8 @@ impl Handle {
         groups.get(&group).map(|group| group.stalled_transferees.lock().clone()).unwrap_or_default()
     }
 
-    /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with the tick
-    /// of the PD group, and by 5 s with that of a store. With a lease, a slow log counts too. This member
+    /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with a tick
+    /// of 10 ms, and by 5 s with one of 100 ms. With a lease, a slow log counts too. This member
     /// then avoids leadership (rule 2).
     pub fn is_stalled(&self) -> bool {
         self.shared.apply_progress.is_stalled()
@@ -473,18 +503,22 @@ impl Handle {
     }
 }
 
-/// Starts a thread whose panic ends the process. A runtime that lacks one of its threads cannot keep the
-/// rules of Raft.
-fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
-    let shown = name.clone();
-    let guarded = move || {
-        if std::panic::catch_unwind(AssertUnwindSafe(work)).is_err() {
-            // The process must end even if this line cannot be logged.
-            let _ = std::panic::catch_unwind(|| {
-                tracing::error!(thread = shown, "a thread of the raft runtime panicked: the process ends");
-            });
-            std::process::abort();
+impl Shared {
+    /// Rejects all further requests, and ends all leases. The Raft thread calls this when it stops.
+    pub fn close(&self) {
+        self.inbox.close();
+        let mut groups = self.groups.write();
+        for lease in groups.values().filter_map(|group| group.lease.as_ref()) {
+            lease.void();
         }
-    };
-    Ok(std::thread::Builder::new().name(name).spawn(guarded)?)
+        groups.clear();
+    }
+}
+
+/// Creates a directory of the runtime, unless it exists.
+fn directory(dir: PathBuf) -> Result<PathBuf> {
+    match disk::create_directory(&dir) {
+        Ok(()) => Ok(dir),
+        Err(error) => Err(Error::Folder { dir: dir.display().to_string(), reason: error.to_string() }),
+    }
 }

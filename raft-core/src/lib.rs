@@ -24,6 +24,7 @@ mod doubling;
 mod driver;
 mod env;
 mod error;
+mod fatal;
 #[doc(hidden)]
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz {
@@ -47,10 +48,11 @@ mod status;
 mod transport;
 
 pub use clock::BootTime;
-pub use config::{GroupConfig, RuntimeConfig};
+pub use config::{GroupConfig, RuntimeConfig, RuntimeOptions};
 pub use delays::{Delay, DelayKind};
 pub use doubling::{Doubling, Durations, Sizes, Tally};
 pub use error::{Busy, Error, ProposeError, Result};
+pub use fatal::FatalError;
 pub use handle::{Applied, Handle, Runtime, Start};
 pub use lease::Lease;
 pub use log::rewrite;

@@ -54,7 +54,7 @@ pub struct Outcome {
 
 /// A committed entry that this version cannot decode, usually because a newer version wrote it. Skipping it
 /// would make this member differ from those that understand it. So [`StateMachine::apply`] returns this as
-/// its error, without recording the entry as applied, and the runtime stops the process.
+/// its error, without recording the entry as applied, which is fatal for the runtime.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode committed entry {index}: {reason}")]
 pub struct UnknownEntry {
@@ -76,8 +76,8 @@ pub type SnapshotWriter = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<Mark>
 /// order of the log.
 ///
 /// The state must not depend on time or chance, because equal entries must give equal states on every member.
-/// After an I/O error, the runtime logs it and ends the process. A member that skips an entry is worse than
-/// one that is down.
+/// An error is [fatal](crate#fatal-errors), except from a snapshot, because a member that skips an entry is
+/// worse than one that is down.
 pub trait StateMachine: Send + 'static {
     /// Position of the current state. At a start, this is the durable position, and the runtime applies all
     /// later entries of the log again. This is the first call, and the only one that comes from the Raft

@@ -18,7 +18,7 @@ mod space;
 mod threshold;
 
 pub use cipher::{Cipher, FrameReader, FrameWriter, Secret};
-pub use failure::{end_process, lacks_descriptors};
+pub use failure::{before_exit, end_process, lacks_descriptors};
 pub use file::{
     create_directory, drop_page_cache, make_private, replace, sync, sync_directory, sync_existing_directory,
 };

@@ -9,6 +9,7 @@ use raft::{ProgressState, SnapshotStatus};
 use super::Group;
 use super::pending_proposals::append_change;
 use crate::env::Env;
+use crate::fatal;
 use crate::inbox::AppliedReport;
 use crate::log::MadeSnapshot;
 
@@ -56,12 +57,7 @@ impl Group {
     fn enter_membership(&mut self, change: &ConfChangeV2, env: &Env) {
         if let Err(error) = self.membership.enter(change, &mut self.raw.raft) {
             // The apply thread computed it from the same membership with the same code, so this is a bug.
-            tracing::error!(
-                group = self.id,
-                error,
-                "memberships of log and machine differ: the process ends"
-            );
-            std::process::abort();
+            fatal::internal(&format!("memberships of log and machine differ in group {}: {error}", self.id));
         }
         let (group, id, conf) = (self.id, self.config.id, self.membership.conf());
         tracing::info!(group, id, ?conf, "membership applied");

@@ -8,6 +8,7 @@ use raft::eraftpb::Entry;
 use super::pending_proposals::PendingProposals;
 use crate::apply::{Job, entry_bytes};
 use crate::env::Env;
+use crate::fatal;
 use crate::log::GroupLog;
 
 /// Limit for the entries of one group that are queued for the apply thread, in bytes.
@@ -54,13 +55,9 @@ impl ApplyQueue {
                 Ok(entries) if !entries.is_empty() => self.send_to_apply_thread(entries, proposals, env),
                 Ok(_) | Err(_) => {
                     let (group, from, to) = (self.group, left.start, left.end - 1);
-                    tracing::error!(
-                        group,
-                        from,
-                        to,
-                        "committed entries cannot be read back: the process ends"
-                    );
-                    std::process::abort();
+                    fatal::internal(&format!(
+                        "committed entries {from} to {to} of group {group} cannot be read back"
+                    ));
                 }
             }
         }

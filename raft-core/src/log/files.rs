@@ -3,7 +3,8 @@
 //! - Every record is synced before the next one is written, which `tail` relies on. The engine syncs neither
 //!   the header of the first file nor each record that it copies out of old files.
 //! - A write waits for space on a full disk.
-//! - A failed sync ends the process.
+//! - A failed sync is fatal. If the process survives it, no later write or sync may succeed, because Linux
+//!   reports the failure only once.
 
 use std::io::{self, Seek, SeekFrom, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -12,6 +13,8 @@ use std::sync::Arc;
 
 use disk::{Space, end_process};
 use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
+
+use crate::fatal;
 
 type EngineFile = <DefaultFileSystem as FileSystem>::Handle;
 type EngineWriter = <DefaultFileSystem as FileSystem>::Writer;
@@ -117,6 +120,13 @@ impl Handle for LogFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        // On a thread that unwinds, the engine only closes files whose records are already synced. Unwinding
+        // again would abort the process.
+        if std::thread::panicking() {
+            return Ok(());
+        }
+        fatal::stop_if_failed();
+
         // The engine would handle a failure by ending its thread with a panic.
         self.file.sync().or_else(|error| end_process(&self.path, "sync", &error))
     }
@@ -124,6 +134,8 @@ impl Handle for LogFile {
 
 impl Write for FileWriter {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        fatal::stop_if_failed();
+
         let Self { file, writer, space, offset, is_copy } = self;
         // A failed write may have written a part. So the next attempt starts at the same offset again.
         let written = space.write(&file.path, || {

@@ -34,7 +34,7 @@ use proto::raftcore::{LogStart, Origin};
 use raft::eraftpb::{Entry, HardState};
 use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
-use crate::{Counters, Error, Result};
+use crate::{Counters, Error, Result, fatal};
 use files::{LogFiles, exit_on_failed_sync};
 
 pub(crate) use encryption::encrypted;
@@ -200,7 +200,7 @@ impl Log {
         GroupLog::new(self.engine.clone(), self.cipher.clone(), group, found, conf_state)
     }
 
-    /// Writes and syncs the batch of a round, for all groups at once. A failure ends the process, because
+    /// Writes and syncs the batch of a round, for all groups at once. A failure is fatal, because
     /// memory and disk would differ from then on.
     ///
     /// A batch that needs no sync stays in memory, and is written with the next one that does. So the file
@@ -235,6 +235,7 @@ impl Log {
     /// logs should be cut.
     pub fn purge(&self) -> Vec<u64> {
         let Some(_purging) = self.purging.try_lock() else { return Vec::new() };
+        fatal::stop_if_failed();
         exit_on_failed_sync(&self.dir, || self.engine.purge_expired_files()).unwrap_or_else(|error| {
             tracing::warn!(%error, "purging the raft log failed; trying again later");
             Vec::new()

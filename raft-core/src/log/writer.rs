@@ -5,6 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use super::{Log, WriteBatch};
+use crate::fatal;
 
 /// The Raft thread's end. It has one write under way at most.
 pub(crate) struct LogWriter {
@@ -32,6 +33,7 @@ impl LogWriter {
     /// Returns whether the write has become durable within `limit`.
     pub fn wait(&self, limit: Duration) -> bool {
         let result = self.written.recv_timeout(limit);
+        fatal::stop_if_failed();
         assert_ne!(result, Err(RecvTimeoutError::Disconnected), "the thread outlives its writer");
         result.is_ok()
     }

@@ -27,6 +27,7 @@ impl<T: Storage> MessageFilter<'_, T> {
         if m.from == INVALID_ID || m.from == raft.id || m.term == 0 {
             return Err("it names no sender or no term");
         }
+
         match m.get_msg_type() {
             // Rule 4: proposals are never forwarded. Reads and transfers are requested by the leader's own
             // process.
@@ -39,6 +40,7 @@ impl<T: Storage> MessageFilter<'_, T> {
             | MessageType::MsgUnreachable
             | MessageType::MsgSnapStatus
             | MessageType::MsgCheckQuorum => Err("it is not for the network"),
+
             // Rule 1, item 8: a leader may still trust a lease that this member granted before its restart.
             // On MsgTimeoutNow, this member would vote for itself.
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote | MessageType::MsgTimeoutNow
@@ -46,6 +48,7 @@ impl<T: Storage> MessageFilter<'_, T> {
             {
                 Err("a member does not vote right after a start")
             }
+
             // Rule 1, item 3: raft-rs would forget the leader and vote for the next candidate, while the
             // leader still trusts its lease. A follower does not need the response. It learns the term from
             // its next leader, or from a response after this time.
@@ -57,6 +60,7 @@ impl<T: Storage> MessageFilter<'_, T> {
             {
                 Err("this member has granted a lease to its leader")
             }
+
             // On this message, raft-rs would read all entries that are not applied (rule 13).
             MessageType::MsgTimeoutNow if !self.is_campaign_cheap => {
                 Err("too many entries are not applied yet")
@@ -64,8 +68,10 @@ impl<T: Storage> MessageFilter<'_, T> {
             // Rule 2: the leader has not learned of the stall yet, or is of a version that ignores the
             // report.
             MessageType::MsgTimeoutNow if self.is_stalled => Err("the state machine is stalled"),
+
             MessageType::MsgSnapshot if !self.has_file => Err("a snapshot comes with a file"),
             MessageType::MsgAppend if !has_consecutive_entries(m) => Err("its entries are not consecutive"),
+
             MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
                 if self.sender_lost_entries =>
             {
@@ -77,6 +83,7 @@ impl<T: Storage> MessageFilter<'_, T> {
             {
                 Err("it rejects entries that are known to be there")
             }
+
             MessageType::MsgRequestVote
             | MessageType::MsgRequestPreVote
             | MessageType::MsgTimeoutNow

@@ -109,6 +109,21 @@ pub(crate) struct Published {
     pub transferred_term: AtomicU64,
 }
 
+impl Published {
+    fn new(lease: Option<Arc<Lease>>) -> Self {
+        Self {
+            status: watch::Sender::new(GroupStatus::default()),
+            full_disks: watch::Sender::default(),
+            stalled: Mutex::default(),
+            stalled_transferees: Mutex::default(),
+            lease,
+            leader_message_ns: AtomicU64::new(0),
+            timing: Mutex::default(),
+            transferred_term: AtomicU64::new(0),
+        }
+    }
+}
+
 pub(crate) struct Group {
     pub(crate) id: u64,
     raw: RawNode<GroupLog>,
@@ -162,48 +177,23 @@ impl Group {
         let wrong = |reason: String| Error::Inconsistent { group: id, reason };
         let conf = plan.mark.conf_state.clone();
         let log = env.log.group(id, &plan.log, crate::convert::conf_state_in(&conf));
-        let raft_config = raft::Config {
-            id: config.id,
-            election_tick: config.election_tick,
-            heartbeat_tick: config.heartbeat_tick,
-            applied: plan.mark.index,
-            max_size_per_msg: config.max_size_per_msg,
-            max_inflight_msgs: config.max_inflight_msgs,
-            check_quorum: true,
-            pre_vote: true,
-            // Elections ignore priorities, because an unfit voter with a high priority would block every
-            // election. An unfit leader transfers leadership instead (rule 2).
-            priority: 0,
-            // The lease reads of raft-rs are not safe, because raft-rs has no clock (rule 1).
-            read_only_option: ReadOnlyOption::Safe,
-            max_uncommitted_size: MAX_UNCOMMITTED_BYTES.max(config.max_size_per_msg),
-            max_committed_size_per_ready: MAX_COMMITTED_BYTES_PER_READY,
-            ..raft::Config::default()
-        };
+        let raft_config = raft_config(&config, plan.mark.index);
         raft_config.validate().map_err(|e| wrong(e.to_string()))?;
         let raw =
             RawNode::new(&raft_config, log, &logger::for_group(id)).map_err(|e| wrong(e.to_string()))?;
+
         // While a snapshot is still to be installed, its state cannot be read.
         let applied = match plan.redo {
             Redo::Nothing | Redo::Bootstrap => (plan.mark.index, plan.mark.term),
             Redo::Install(_) => (0, 0),
         };
         let lease: Option<Arc<Lease>> = config.lease.then(Arc::default);
-        let published = Published {
-            status: watch::Sender::new(GroupStatus::default()),
-            full_disks: watch::Sender::default(),
-            stalled: Mutex::default(),
-            stalled_transferees: Mutex::default(),
-            lease: lease.clone(),
-            leader_message_ns: AtomicU64::new(0),
-            timing: Mutex::default(),
-            transferred_term: AtomicU64::new(0),
-        };
         let promise = env.log.promise(id).filter(|_| config.lease);
+
         let mut group = Self {
             id,
             noticed_role: (Role::Follower, raw.raft.term),
-            published: Arc::new(published),
+            published: Arc::new(Published::new(lease.clone())),
             stored_term: 0,
             ticks: 0,
             unannounced_since: None,
@@ -232,6 +222,7 @@ impl Group {
             raw,
             config,
         };
+
         if group.config.lease && !plan.fresh && !group.lost_entries {
             group.listen(env);
         }
@@ -356,6 +347,27 @@ impl Group {
             lost_entries: self.lost_entries,
             progress,
         }
+    }
+}
+
+fn raft_config(config: &GroupConfig, applied: u64) -> raft::Config {
+    raft::Config {
+        id: config.id,
+        election_tick: config.election_tick,
+        heartbeat_tick: config.heartbeat_tick,
+        applied,
+        max_size_per_msg: config.max_size_per_msg,
+        max_inflight_msgs: config.max_inflight_msgs,
+        check_quorum: true,
+        pre_vote: true,
+        // Elections ignore priorities, because an unfit voter with a high priority would block every
+        // election. An unfit leader transfers leadership instead (rule 2).
+        priority: 0,
+        // The lease reads of raft-rs are not safe, because raft-rs has no clock (rule 1).
+        read_only_option: ReadOnlyOption::Safe,
+        max_uncommitted_size: MAX_UNCOMMITTED_BYTES.max(config.max_size_per_msg),
+        max_committed_size_per_ready: MAX_COMMITTED_BYTES_PER_READY,
+        ..raft::Config::default()
     }
 }
 

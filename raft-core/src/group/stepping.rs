@@ -38,57 +38,44 @@ impl Group {
             }
             self.end_silence(env);
         }
-        // The sender announces its start. This is no Raft message.
+
         if envelope.started_ns != 0 {
             self.start_announced(from, &envelope, env);
-            return Stepped::Done;
-        }
-        if envelope.ping_ns != 0 || envelope.pong_ns != 0 {
+        } else if envelope.ping_ns != 0 || envelope.pong_ns != 0 {
             self.note_ping(from, &envelope, env);
-            return Stepped::Done;
+        } else if envelope.answers_ns != 0 {
+            self.note_leaderless(from, envelope.answers_ns);
+        } else {
+            self.receive_message(from, envelope, file, env);
         }
-        // The sender responds to such an announcement of this member: it knows no leader.
-        if envelope.answers_ns != 0 {
-            let is_voter = self.membership.other_voters().any(|id| id == from);
-            if let Some(listening) = self.listening.as_mut().filter(|_| is_voter) {
-                listening.voter_is_leaderless(from, envelope.answers_ns);
-            }
-            return Stepped::Done;
-        }
+        Stepped::Done
+    }
+
+    /// Handles an envelope that carries a Raft message.
+    fn receive_message(&mut self, from: u64, envelope: Envelope, file: Option<ReceivedFile>, env: &mut Env) {
         let mut received = Received::of(&envelope, MessageType::MsgHup);
-        let Some(message) = envelope.message else { return Stepped::Done };
+        let Some(message) = envelope.message else { return };
         let message = match convert::message_in(message, envelope.commit_term) {
             Ok(message) => message,
             Err(error) => {
                 tracing::warn!(group = self.id, from, %error, "a malformed message is dropped");
-                return Stepped::Done;
+                return;
             }
         };
+        received.kind = message.get_msg_type();
+
         if let Some(counts_on) = shows_loss(&self.raw.raft, &message, envelope.counts_on) {
             self.entries_lost(&message, counts_on, env);
-            return Stepped::Done;
+            return;
         }
         self.note_acknowledgement(&message, envelope.echo_ns);
         if let Err(reason) = self.filter(from, file.is_some(), env).check(&message) {
-            tracing::debug!(group = self.id, from, kind = ?message.get_msg_type(), reason, "a message is dropped");
-            return Stepped::Done;
+            tracing::debug!(group = self.id, from, kind = ?received.kind, reason, "a message is dropped");
+            return;
         }
-        let (kind, term) = (message.get_msg_type(), message.term);
-        received.kind = kind;
+
         let before = self.raw.snap().map(|snapshot| snapshot.get_metadata().index);
-        let is_without_entries = kind == MessageType::MsgAppend && message.entries.is_empty();
-        let unsent = self.raw.raft.msgs.len();
-        self.yield_to_rival(&message);
-        // raft-rs returns an error for responses of unknown members. It can be ignored.
-        let _ = self.raw.step(message);
-        if kind == MessageType::MsgTimeoutNow && self.raw.raft.term == term + 1 {
-            self.published.transferred_term.store(term + 1, Ordering::Relaxed);
-        }
-        if is_without_entries && self.raw.raft.msgs.len() > unsent {
-            // After each commit, the leader sends an append without entries. Its response would cost a
-            // quarter of all messages.
-            self.raw.raft.msgs.pop_if(|response| is_known(response, term, envelope.counts_on));
-        }
+        self.step_raft(message, envelope.counts_on);
         if let Some(snapshot) = self.raw.snap()
             && before != Some(snapshot.get_metadata().index)
         {
@@ -97,8 +84,37 @@ impl Group {
             let metadata = snapshot.get_metadata();
             self.membership.restore(convert::conf_state_out(metadata.get_conf_state()), metadata.index);
         }
+
         self.note_received(&received, env);
-        Stepped::Done
+    }
+
+    /// Gives raft-rs a message that has passed the filter.
+    fn step_raft(&mut self, message: Message, counts_on: u64) {
+        let kind = message.get_msg_type();
+        let term = message.term;
+        let is_without_entries = kind == MessageType::MsgAppend && message.entries.is_empty();
+        let unsent = self.raw.raft.msgs.len();
+
+        self.yield_to_rival(&message);
+        // raft-rs returns an error for responses of unknown members. It can be ignored.
+        let _ = self.raw.step(message);
+
+        if kind == MessageType::MsgTimeoutNow && self.raw.raft.term == term + 1 {
+            self.published.transferred_term.store(term + 1, Ordering::Relaxed);
+        }
+        if is_without_entries && self.raw.raft.msgs.len() > unsent {
+            // After each commit, the leader sends an append without entries. Its response would cost a
+            // quarter of all messages.
+            self.raw.raft.msgs.pop_if(|response| is_known(response, term, counts_on));
+        }
+    }
+
+    /// Another member responds to the announcement of this member's start, and knows no leader.
+    fn note_leaderless(&mut self, from: u64, started_ns: u64) {
+        let is_voter = self.membership.other_voters().any(|id| id == from);
+        if let Some(listening) = self.listening.as_mut().filter(|_| is_voter) {
+            listening.voter_is_leaderless(from, started_ns);
+        }
     }
 
     /// Rule 17. Unlike `become_follower`, this lets the election timer run on.

@@ -1,18 +1,4 @@
-//! An embeddable Raft runtime built on raft-rs, for one group or ten thousand in a process.
-//!
-//! raft-rs provides the algorithm. This crate adds what you need to run it: a durable log, snapshots,
-//! membership changes, linearizable reads, leader leases and a gRPC transport. You provide the replicated
-//! state, and the crate never looks inside your log entries.
-//!
-//! 1. Implement [`StateMachine`] for your state.
-//! 2. Start a [`Runtime`], which owns the threads and the log, with a [`Transport`] such as the one in
-//!    [`net`].
-//! 3. Create a group with [`Handle::create`], write with [`Handle::propose`], and read after
-//!    [`Handle::read_index`].
-//!
-//! `examples/replicated_kv.rs` builds a key-value store this way. Comments such as "rule 3" refer to
-//! `docs/internals/raft.md`.
-
+#![doc = include_str!("../README.md")]
 #![warn(missing_docs)]
 
 mod apply;
@@ -60,6 +46,19 @@ pub use machine::{Committed, Mark, Outcome, SnapshotWriter, StateMachine, Unknow
 pub use stall::STALL_LIMIT;
 pub use status::{Counters, GroupStatus, Progress, Role, SurvivorState, Timing};
 pub use transport::{Destination, Router, Transport};
+
+// The foreign types of the API, so that this crate is the only dependency that its users need.
+pub use bytes::Bytes;
+pub use disk::{Cipher, FrameReader, FrameWriter, Free, Full, Secret, Space};
+pub use proto::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState};
+pub use proto::raftcore::Envelope;
+pub use {prost, tokio, tonic};
+
+pub mod wire {
+    //! The protobuf messages inside an [`Envelope`](crate::Envelope), and the generated gRPC service. Messages
+    //! can gain fields, so create them with `..Default::default()`.
+    pub use proto::{eraftpb, raftcore};
+}
 
 /// Index and term before the first entry of a bootstrapped group, as if a snapshot ended there. They are
 /// not 0. Otherwise, a member that is added later could get the log from its very start, and would miss the

@@ -1,9 +1,10 @@
 //! The state machine, which the owner of a group provides. It stores its own position in the log durably.
 
-use std::io;
+use std::io::{self, Read as _};
 
 use bytes::Bytes;
-use proto::eraftpb::{ConfChangeV2, ConfState};
+use prost::Message as _;
+use proto::eraftpb::{ConfChangeV2, ConfState, SnapshotMetadata};
 
 /// Position of a state machine in the log. The state machine writes it in the same atomic batch as the data
 /// of the last entry.
@@ -17,10 +18,36 @@ pub struct Mark {
     pub conf_state: ConfState,
 }
 
+impl Mark {
+    /// Writes the mark in a stable format that includes its length, so your own data can follow it.
+    pub fn write_to(&self, file: &mut dyn io::Write) -> io::Result<()> {
+        let conf_state = Some(self.conf_state.clone());
+        let encoded = SnapshotMetadata { conf_state, index: self.index, term: self.term }.encode_to_vec();
+        file.write_all(&(encoded.len() as u64).to_be_bytes())?;
+        file.write_all(&encoded)
+    }
+
+    /// Reads what [`Mark::write_to`] has written, and nothing beyond it.
+    pub fn read_from(file: &mut dyn io::Read) -> io::Result<Self> {
+        let mut length = [0; 8];
+        file.read_exact(&mut length)?;
+        let length = u64::from_be_bytes(length);
+
+        // A damaged length must not decide how much memory is allocated.
+        let mut encoded = Vec::new();
+        if io::Read::take(file, length).read_to_end(&mut encoded)? as u64 != length {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+
+        let SnapshotMetadata { conf_state, index, term } = SnapshotMetadata::decode(&*encoded)?;
+        Ok(Self { index, term, conf_state: conf_state.unwrap_or_default() })
+    }
+}
+
 /// A committed entry that the state machine has to apply.
 #[derive(Clone, Debug)]
 pub enum Committed {
-    /// A proposal. Empty data is a new leader's no-op, which changes only the mark.
+    /// A proposal. Empty data is a leader's no-op or probe, which changes only the mark.
     Normal {
         /// Index of the entry.
         index: u64,

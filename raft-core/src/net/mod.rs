@@ -17,12 +17,15 @@ use bytes::Bytes;
 use proto::raftcore::raft_client::RaftClient;
 use proto::raftcore::raft_server::{Raft, RaftServer};
 use proto::raftcore::{Envelope, Greeting};
-use tls::Tls;
 use tonic::transport::Channel;
 
 use crate::Handle;
 
 pub use peers::Peers;
+pub use tls::{
+    Connector, Protocol, Settings as TlsSettings, SettingsError as TlsSettingsError, Socket, Stream, Tls,
+    TlsFile,
+};
 
 /// Largest message in either direction, in bytes. A batch with one entry of the largest size fits easily.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;

@@ -105,7 +105,8 @@ pub enum ProposeError {
     /// Refused for another reason, such as a transfer to a lagging voter or an impossible membership change.
     #[error("{0}")]
     Refused(String),
-    /// The group does not exist here, was destroyed, or its runtime has stopped.
+    /// The group does not exist here, was destroyed, or its runtime has stopped. If that happened after the
+    /// entry was appended, it may still be applied.
     #[error("no such group here")]
     NoGroup,
 }

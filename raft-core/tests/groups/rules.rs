@@ -319,7 +319,7 @@ async fn rule_3_an_old_rejection_is_no_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_reports_members_that_response_and_do_not_follow() {
+async fn a_leader_reports_members_that_respond_and_do_not_follow() {
     let cluster = Cluster::bootstrapped(3, pd).await;
     let leader = cluster.leader().await;
     let stuck = follower_of(leader);

@@ -262,7 +262,7 @@ impl Owner {
             }
 
             Request::StreamBound { store, outbox, is_certain } => {
-                self.bind_stream(now, store, outbox, is_certain)
+                self.bind_stream(now, store, outbox, is_certain);
             }
             Request::StreamClosed { store, outbox } => self.unbind_stream(now, store, &outbox),
             Request::CopiedHeartbeats(heartbeats) => self.copy_heartbeats(heartbeats),

@@ -28,6 +28,9 @@ impl Client {
     ///
     /// Only the cluster's garbage collector should call this, after it has resolved all older locks. If the
     /// cluster has a TiDB, that is its GC worker.
+    ///
+    /// tikv/pd ignores service safe points here. So first call [`Client::update_service_gc_safe_point`] as
+    /// `gc_worker` with [`Duration::MAX`], and pass at most the safe point that it returns.
     pub async fn update_gc_safe_point(&self, safe_point: u64) -> Result<u64> {
         let request = pdpb::UpdateGcSafePointRequest { header: self.header(), safe_point };
         let response = self

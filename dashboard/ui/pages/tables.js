@@ -48,7 +48,7 @@ export function page(place, wrong) {
 
 /** Opens any table, including those that the list leaves out. */
 function finder() {
-  const input = /** @type {HTMLInputElement} */ (h("input", { type: "search", placeholder: "shop.orders or 118" }));
+  const input = /** @type {HTMLInputElement} */ (h("input", { type: "search", placeholder: "db.table or ID" }));
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     if (input.value.trim()) location.hash = `#/table/${encodeURIComponent(input.value.trim())}`;

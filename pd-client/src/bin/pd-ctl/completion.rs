@@ -15,19 +15,19 @@ pub fn command() -> Command {
             Command::new(
                 "bash",
                 "",
-                "Generate the autocompletion script for bash",
+                "print the completion script for bash",
                 Work::Local(|args| script(args, Shell::Bash)),
             ),
             Command::new(
                 "zsh",
                 "",
-                "Generate the autocompletion script for zsh",
+                "print the completion script for zsh",
                 Work::Local(|args| script(args, Shell::Zsh)),
             ),
             Command::new(
                 "fish",
                 "",
-                "Generate the autocompletion script for fish",
+                "print the completion script for fish",
                 Work::Local(|args| script(args, Shell::Fish)),
             ),
         ],

@@ -13,6 +13,8 @@ import { pending, polled } from "../polled.js";
 
 /** How often an open page updates the settings. */
 const AGAIN_MS = 10_000;
+/** A value with more characters, such as the list of schedulers, is folded. */
+const LONG_VALUE = 120;
 const ORIGINS = /** @type {Record<string, string>} */ ({
   default: "Default",
   file: "Configuration file",
@@ -47,7 +49,7 @@ export function page(place, wrong) {
 
 /** @param {import("../lib/dom.js").Signal<Setting>} setting */
 function row(setting) {
-  const { item, meaning } = setting.peek();
+  const { item, meaning, value } = setting.peek();
   const usual = () => {
     const it = setting.value;
     return it.default === null || text(it.default) === text(it.value) ? "" : `Default: ${text(it.default)}`;
@@ -56,11 +58,13 @@ function row(setting) {
     const { changed_at_ms, changed_by, until_ms } = setting.value;
     return [until_ms ? ["until ", until(until_ms)] : changed_at_ms && ago(() => changed_at_ms), changed_by && ` by ${changed_by}`].flat();
   };
+  const values = [h("code", null, () => text(setting.value.value)), h("span", { class: "labels" }, usual)];
+  const isLong = text(value).length > LONG_VALUE;
   return h(
     "tr",
     null,
     h("th", { scope: "row", class: "wide" }, h("code", null, item), h("span", { class: `labels ${opening(meaning) ?? ""}` }, meaning)),
-    h("td", null, h("code", null, () => text(setting.value.value)), h("span", { class: "labels" }, usual)),
+    h("td", null, ...(isLong ? [h("details", null, h("summary", null, "Show the value"), ...values)] : values)),
     h("td", null, () => ORIGINS[setting.value.origin] ?? setting.value.origin, h("span", { class: "labels" }, change)),
   );
 }

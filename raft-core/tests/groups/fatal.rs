@@ -1,6 +1,7 @@
 //! A host with a handler survives a fatal error, and its runtime does not.
 
 use std::io::{self, Read};
+use std::process::Command;
 use std::sync::mpsc::channel;
 
 use raft_core::{
@@ -47,6 +48,46 @@ async fn a_fatal_error_reaches_the_handler_and_stops_the_runtime_for_good() {
     survive(Failing(|| io::Error::other("bad sector")), "apply of group 7 failed: bad sector").await;
     survive(Failing(|| raft_core::UnknownEntry::error(3, "too new")), "entry 3: too new").await;
     survive(Failing(|| panic!("a bug")), "panicked: a bug").await;
+}
+
+/// The test runs itself under strace, which fails one sync. As in Linux, the syncs after it would succeed.
+#[tokio::test]
+async fn no_write_is_acknowledged_after_a_failed_sync_of_the_log() {
+    const IS_TRACED: &str = "LOG_WITH_FAILING_SYNC";
+    const FAILING_SYNC: usize = 20;
+    if std::env::var_os(IS_TRACED).is_none() {
+        if Command::new("strace").arg("-V").output().is_err() && std::env::var_os("CI").is_none() {
+            return eprintln!("skipped: strace is missing");
+        }
+        let inject = format!("inject=fdatasync:error=EIO:when={FAILING_SYNC}");
+        let mut strace = Command::new("strace");
+        strace.args(["-f", "-e", "trace=fdatasync", "-e", &inject]).env(IS_TRACED, "1");
+        let output =
+            strace.arg(std::env::current_exe().unwrap()).arg("after_a_failed_sync").output().unwrap();
+        let said = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes)).concat();
+        return assert!(said.contains("(INJECTED)") && said.contains("1 passed"), "{said}");
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let (report, reported) = channel();
+    let options = RuntimeOptions::default().on_fatal(move |error| report.send(error.to_string()).unwrap());
+    let runtime = Runtime::start_with(RuntimeConfig::new(dir.path()), Wire::new(), options).unwrap();
+    let (raft, ledger) = (runtime.handle(), Box::new(Ledger::new(Book::open(dir.path().join("book")))));
+    raft.create(GROUP, GroupConfig::new(1), Start::Bootstrap(voters(&[1])), ledger).await.unwrap();
+    eventually("a lease", || {
+        raft.lease(GROUP).is_none_or(|it| it.check(BootTime::now()).is_some()).then_some(())
+    })
+    .await;
+
+    // Each write needs a sync of its own.
+    let mut writes = 0;
+    while raft.propose(GROUP, None, "record".into()).await.is_ok() {
+        writes += 1;
+        assert!(writes < FAILING_SYNC, "a write was acknowledged without its sync");
+    }
+    let error = reported.recv_timeout(TIMEOUT).unwrap();
+    assert!(error.contains("sync failed: Input/output error"), "{error}");
+    eventually("the end of the group", || raft.status(GROUP).is_none().then_some(())).await;
 }
 
 async fn survive(machine: Failing, expected: &str) {

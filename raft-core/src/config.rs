@@ -99,7 +99,8 @@ pub struct GroupConfig {
     pub max_size_per_msg: u64,
     /// Largest number of unacknowledged append messages to one follower.
     pub max_inflight_msgs: usize,
-    /// Number of applied entries that a compaction leaves in the log for lagging followers.
+    /// Number of applied entries that a compaction leaves in the log for lagging followers. The default is
+    /// 10,000, or 1,000 for many groups. A follower that lags further gets a snapshot.
     pub log_keep: u64,
     /// Whether the leader keeps a lease (rule 1). An idle leader then appends a probe entry every 250 ms.
     pub lease: bool,

@@ -362,6 +362,9 @@ impl Driver {
             }
             found => found?,
         };
+        let member = config.id;
+        found.iter().try_for_each(|found| start::check_member(id, member, found))?;
+
         let log = found.as_ref().map(|f| self.env.log.group(id, f, raft::eraftpb::ConfState::default()));
         let term_at = |index| log.as_ref().and_then(|log| raft::Storage::term(log, index).ok());
         let plan = start::plan(id, start, found.clone(), &machine.mark(), term_at)?;
@@ -373,13 +376,15 @@ impl Driver {
             let reason = format!("the snapshot {name} that its state comes from is gone: the state was lost");
             return Err(Error::Inconsistent { group: id, reason });
         }
+
         let group = Group::new(id, config, &plan, &mut self.env)?;
         if plan.write {
-            self.env.batch.begin(id, plan.log.start, &plan.log.hard_state, plan.log.origin.as_ref());
-            if plan.log.lost {
-                self.env.batch.lost(id);
-            }
+            self.env.batch.begin_as(id, &plan.log);
         }
+        if plan.log.member != Some(member) {
+            self.env.batch.member(id, member);
+        }
+
         let bootstrap = (plan.redo == Redo::Bootstrap).then(|| plan.mark.clone());
         let conf_state = plan.mark.conf_state.clone();
         self.env.apply(Job::Begin { group: id, machine, conf_state, bootstrap });

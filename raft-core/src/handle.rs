@@ -267,8 +267,8 @@ impl Handle {
         response.await.map_err(|_| Error::Stopped)?
     }
 
-    /// Campaigns at once, without waiting for the election timeout. This gives a Region that was split off
-    /// its first leader. Does nothing on a leader or a learner, nor in a group with a lease that has other
+    /// Campaigns at once, without waiting for the election timeout. This gives a new group its first leader
+    /// quickly. Does nothing on a leader or a learner, nor in a group with a lease that has other
     /// voters.
     pub fn campaign(&self, group: u64) {
         self.shared.inbox.push_control(Control::Campaign { group });

@@ -35,6 +35,20 @@ pub(crate) enum Redo {
     Install(String),
 }
 
+/// Rejects another member's log, because `member` would forget its own votes and entries (rule 3). A log
+/// without entries may pass to a later member.
+pub(crate) fn check_member(group: u64, member: u64, found: &Found) -> Result<()> {
+    match found.member {
+        Some(other) if other != member && !unused(found) => {
+            let reason = format!(
+                "the Raft log belongs to member {other}, not to {member}: start each member with its own directory"
+            );
+            Err(Error::Inconsistent { group, reason })
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Makes the plan. `term_at` reads the term of an entry in the log.
 pub(crate) fn plan(
     group: u64,
@@ -137,7 +151,7 @@ fn without_log(group: u64, found: Option<Found>, mark: &Mark) -> Result<Plan> {
     }
     hard_state.commit = mark.index;
     let start = LogStart { index: mark.index, term: mark.term };
-    let log = Found { hard_state, start, last: start.index, origin: None, lost: true };
+    let log = Found { hard_state, start, last: start.index, lost: true, ..Found::default() };
     Ok(Plan { log, write: true, fresh: false, mark: mark.clone(), redo: Redo::Nothing })
 }
 

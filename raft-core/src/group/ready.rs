@@ -99,6 +99,7 @@ impl Group {
             descriptor: SnapshotDescriptor::decode(snapshot.data.clone()).ok(),
         };
         env.batch.begin(self.id, start, &self.raw.raft.hard_state(), Some(&origin));
+        env.batch.member(self.id, self.raw.raft.id);
         if self.lost_entries {
             // The loss was found in this same round, after raft-rs accepted the snapshot. `begin` has just
             // removed the record of the loss.

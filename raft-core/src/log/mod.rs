@@ -5,6 +5,7 @@
 //! | key | value |
 //! |---|---|
 //! | `hard` | hard state |
+//! | `member` | Raft ID of the member that wrote this log. Older logs lack it. |
 //! | `start` | position before the first entry (`raftcore.LogStart`) |
 //! | `origin` | the snapshot from which the state comes, if any (`raftcore.Origin`) |
 //! | `lost` | empty once the member has found that it lost entries, `no` once unsafe recovery has needed it since |
@@ -43,6 +44,7 @@ pub(crate) use storage::{GroupLog, MadeSnapshot, SnapshotSlot};
 pub(crate) use writer::LogWriter;
 
 const HARD_STATE: &[u8] = b"hard";
+const MEMBER: &[u8] = b"member";
 const START: &[u8] = b"start";
 const ORIGIN: &[u8] = b"origin";
 const LOST: &[u8] = b"lost";
@@ -93,6 +95,8 @@ pub(crate) struct Found {
     pub origin: Option<Origin>,
     /// The member has found that it lacks entries which it had acknowledged (rule 3).
     pub lost: bool,
+    /// The Raft ID of the member to which this log belongs, if that is recorded.
+    pub member: Option<u64>,
 }
 
 impl Log {
@@ -146,10 +150,7 @@ impl Log {
             // Terms never fall within a log, so such an entry and those after it were overwritten before the
             // cut.
             if next.map_err(std::io::Error::other)?.is_some_and(|next| next.term < found.start.term) {
-                batch.begin(group, found.start, &found.hard_state, found.origin.as_ref());
-                if found.lost {
-                    batch.lost(group);
-                }
+                batch.begin_as(group, &found);
             } else {
                 batch.cut(group, found.start);
                 batch.must_sync();
@@ -186,7 +187,8 @@ impl Log {
         };
         let last = self.engine.last_index(group).unwrap_or(start.index).max(start.index);
         let lost = self.engine.get(group, LOST).is_some_and(|stored| stored.is_empty());
-        Ok(Some(Found { hard_state, start, last, origin, lost }))
+        let member = self.engine.get(group, MEMBER).and_then(|stored| stored.try_into().ok());
+        Ok(Some(Found { hard_state, start, last, origin, lost, member: member.map(u64::from_be_bytes) }))
     }
 
     /// The longest promise that this member may have given in a group, if one was ever stored.
@@ -262,6 +264,22 @@ impl WriteBatch {
             self.put(group, ORIGIN, origin.encode_to_vec());
         }
         self.sync = true;
+    }
+
+    /// Starts the log of a group with the keys of `log`, and without entries.
+    pub fn begin_as(&mut self, group: u64, log: &Found) {
+        self.begin(group, log.start, &log.hard_state, log.origin.as_ref());
+        if log.lost {
+            self.lost(group);
+        }
+        if let Some(member) = log.member {
+            self.member(group, member);
+        }
+    }
+
+    /// Records to which member the log belongs.
+    pub fn member(&mut self, group: u64, member: u64) {
+        self.put(group, MEMBER, member.to_be_bytes().to_vec());
     }
 
     /// Stores term, vote and commit. Only a new term or vote always needs [`WriteBatch::must_sync`].

@@ -125,6 +125,7 @@ fn rule_15_a_snapshot_and_the_entries_after_it_are_one_write() {
         last: 502,
         origin: Some(origin),
         lost: false,
+        member: None,
     };
     assert_eq!(found, expected);
 }

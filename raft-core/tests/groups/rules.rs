@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::wire::kind;
-use crate::cluster::{Cluster, GROUP, eventually, pd};
+use crate::cluster::{Cluster, GROUP, Ledger, change, eventually, pd};
 use parking_lot::Mutex;
-use proto::eraftpb::{Entry, Message, MessageType};
+use proto::eraftpb::{ConfChangeType, Entry, Message, MessageType};
 use proto::raftcore::Envelope;
-use raft_core::{Error, GroupConfig, Role, Runtime, RuntimeConfig};
+use raft_core::{Error, GroupConfig, Role, Runtime, RuntimeConfig, Start};
 
 fn envelope(message: Message) -> Envelope {
     Envelope { group_id: GROUP, message: Some(message), ..Envelope::default() }
@@ -86,6 +86,28 @@ async fn rule_3_a_torn_write_is_cut_and_a_damaged_record_stops_the_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rule_3_a_log_cannot_be_used_under_the_id_of_another_member() {
+    let mut cluster = Cluster::bootstrapped(1, pd).await;
+    cluster.write("a").await;
+    // The log of this member begins again with a snapshot.
+    cluster.add(2);
+    cluster.begin(2, Start::Empty).await;
+    cluster.change(change(&[(ConfChangeType::AddLearnerNode, 2)])).await.unwrap();
+    cluster.holds(2, &["a"]).await;
+
+    for (owner, other) in [(2, 1), (1, 2)] {
+        cluster.kill(owner);
+        cluster.up(owner);
+        let ledger = Box::new(Ledger::new(cluster.member(owner).book.clone()));
+        let error = cluster.handle(owner).create(GROUP, pd(other), Start::Restart, ledger).await.unwrap_err();
+        assert!(error.to_string().contains(&format!("belongs to member {owner}, not to {other}")), "{error}");
+        cluster.begin(owner, Start::Restart).await;
+    }
+    cluster.write("b").await;
+    cluster.holds(2, &["a", "b"]).await;
+}
+
+#[tokio::test]
 async fn rule_3_a_commit_beyond_the_log_silences_and_is_no_reason_to_panic() {
     let cluster = Cluster::bootstrapped(3, pd).await;
     let leader = cluster.leader().await;

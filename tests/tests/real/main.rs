@@ -23,6 +23,7 @@ mod soak;
 mod statements;
 mod store_faults;
 mod switch;
+mod tidb_dashboard;
 mod tiup;
 mod tools;
 mod two_sites;

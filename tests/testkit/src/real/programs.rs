@@ -12,6 +12,7 @@ pub enum Program {
     Br,
     Lightning,
     Cdc,
+    TidbDashboard,
     /// tikv/pd's dashboard for Grafana.
     Board,
     /// tikv/pd's alert rules for Prometheus.
@@ -28,6 +29,7 @@ impl Program {
             Program::Br => ("br", "br"),
             Program::Lightning => ("tidb-lightning", "tidb-lightning"),
             Program::Cdc => ("cdc", "cdc"),
+            Program::TidbDashboard => ("tidb-dashboard", "tidb-dashboard"),
             Program::Board => ("grafana", "pd.json"),
             Program::Alerts => ("prometheus", "prometheus/pd.rules.yml"),
         }

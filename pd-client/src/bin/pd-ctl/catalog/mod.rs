@@ -128,7 +128,7 @@ pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
     let commands = sections.into_iter().flat_map(|(section, commands)| {
         commands.into_iter().map(move |command| Command { section, ..command })
     });
-    Command::group("pd-ctl", "Placement Driver control", commands.collect())
+    Command::group("pd-ctl", "Command-line tool of pd-rs", commands.collect())
 });
 
 fn exit() -> Command {

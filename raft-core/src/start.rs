@@ -245,6 +245,15 @@ mod tests {
     }
 
     #[test]
+    fn rule_3_another_member_may_take_only_a_log_without_entries() {
+        let of = |member, last| Found { member, ..log((0, 0), last, (5, 3, 0)) };
+        assert!(check_member(7, 2, &of(Some(1), 9)).is_err());
+        for found in [of(Some(2), 9), of(Some(1), 0), of(None, 9)] {
+            check_member(7, 2, &found).unwrap();
+        }
+    }
+
+    #[test]
     fn rule_3_a_mark_beyond_the_log_is_refused() {
         let text =
             reason(plan(7, &Start::Restart, Some(log((1, 1), 30, (3, 0, 30))), &mark(40, 3), |_| Some(3)));

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 use std::process::Command;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 
 use raft_core::{
@@ -54,7 +55,7 @@ async fn a_fatal_error_reaches_the_handler_and_stops_the_runtime_for_good() {
 #[tokio::test]
 async fn no_write_is_acknowledged_after_a_failed_sync_of_the_log() {
     const IS_TRACED: &str = "LOG_WITH_FAILING_SYNC";
-    const FAILING_SYNC: usize = 20;
+    const FAILING_SYNC: u64 = 20;
     if std::env::var_os(IS_TRACED).is_none() {
         if Command::new("strace").arg("-V").output().is_err() && std::env::var_os("CI").is_none() {
             return eprintln!("skipped: strace is missing");
@@ -79,11 +80,12 @@ async fn no_write_is_acknowledged_after_a_failed_sync_of_the_log() {
     })
     .await;
 
-    // Each write needs a sync of its own.
-    let mut writes = 0;
+    let syncs = || raft.counters().log_syncs.load(Ordering::Relaxed);
+    let mut before = syncs();
     while raft.propose(GROUP, None, "record".into()).await.is_ok() {
-        writes += 1;
-        assert!(writes < FAILING_SYNC, "a write was acknowledged without its sync");
+        let after = syncs();
+        assert!(after > before && after < FAILING_SYNC, "a write was acknowledged without its sync");
+        before = after;
     }
     let error = reported.recv_timeout(TIMEOUT).unwrap();
     assert!(error.contains("sync failed: Input/output error"), "{error}");

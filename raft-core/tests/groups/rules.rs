@@ -107,7 +107,7 @@ async fn rule_3_a_log_cannot_be_used_under_the_id_of_another_member() {
     cluster.holds(2, &["a", "b"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn rule_3_a_commit_beyond_the_log_silences_and_is_no_reason_to_panic() {
     let cluster = Cluster::bootstrapped(3, pd).await;
     let leader = cluster.leader().await;

@@ -30,7 +30,7 @@ async fn priorities_and_the_standalone_dashboard_survive_a_switch_and_the_way_ba
 
     switch(&mut scenario).await?;
     scenario.pd.run(&format!("config set tidb-dashboard-url {}", dashboard.url)).await?;
-    let page = format!("{}/dashboard/", scenario.member_url(0));
+    let page = format!("{}/pd/ui/", scenario.member_url(0));
     scenario.until("the link", async || http::expect("GET", &page, "", 200, &dashboard.url).await).await?;
     check(&mut scenario, &dashboard, "the switch").await?;
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use testkit::cluster::http;
+use testkit::cluster::{binaries, http};
 use testkit::real::{ANY_CODE, STORE_AWAY, Scenario};
 
 /// The first two stores are in the east.
@@ -37,12 +37,15 @@ async fn no_write_is_lost_when_either_data_centre_fails() -> Result<()> {
         end_drill(&scenario, "DR is held").await?;
     }
 
+    let before = state(&scenario).await?;
     scenario.expect(&[ANY_CODE]);
     place(&scenario, &[("west", 2), ("east", 1)]).await?;
     for setting in ["primary west", "dr east"] {
         scenario.pd.run(&format!("config set replication-mode dr-auto-sync {setting}")).await?;
     }
     end_drill(&scenario, "the sites swap their roles").await?;
+    let after = state(&scenario).await?;
+    ensure!(!scenario.is_ours() || after["state_id"] == before["state_id"], "{before} has become {after}");
 
     Box::pin(lose_the_primary(&mut scenario)).await?;
     eprintln!("the primary is lost: longest SQL pause {:.1?}", scenario.take_longest_pause()?);
@@ -87,6 +90,14 @@ async fn lose_the_primary(scenario: &mut Scenario) -> Result<()> {
     scenario.group.member(survivor).process_mut().start_mut().arguments.push("--force-new-cluster".into());
     scenario.start_member(survivor).context("starting the survivor")?;
     scenario.pd.url = scenario.member_url(survivor);
+    if scenario.is_ours() {
+        let has_forecast = async || {
+            let output = binaries::printed(&scenario.pd.output("loss store dc=west").await?);
+            ensure!(output.contains("would lose quorum"), "{output}");
+            Ok(output)
+        };
+        eprintln!("{}", scenario.until("what is at stake", has_forecast).await?);
+    }
     for (command, expected) in [
         ("config set replication-mode majority", "Success"),
         (&format!("unsafe remove-failed-stores {lost}"), "Success"),
@@ -139,14 +150,18 @@ async fn end_drill(scenario: &Scenario, drill: &str) -> Result<()> {
     Ok(())
 }
 
-async fn reaches(scenario: &Scenario, state: &str) -> Result<()> {
-    let url = format!("{}/replication_mode/status", api(scenario).await?);
+async fn reaches(scenario: &Scenario, name: &str) -> Result<()> {
     let has_state = async || {
-        let status = http::get_json(&url).await?;
-        ensure!(status["dr-auto-sync"]["state"] == state, "{status}");
+        let state = state(scenario).await?;
+        ensure!(state["state"] == name, "{state}");
         Ok(())
     };
-    scenario.until(state, has_state).await
+    scenario.until(name, has_state).await
+}
+
+async fn state(scenario: &Scenario) -> Result<Value> {
+    let mut status = http::get_json(&format!("{}/replication_mode/status", api(scenario).await?)).await?;
+    Ok(status["dr-auto-sync"].take())
 }
 
 async fn api(scenario: &Scenario) -> Result<String> {

@@ -37,6 +37,10 @@ pub struct Tally {
     acknowledged: u64,
     /// These transfers may or may not have been committed.
     failed: u64,
+    /// Failed transfers that an audit has seen. Otherwise they could stand in for lost ones.
+    committed_anyway: u64,
+    /// Also counts the transfer in flight.
+    sent: u64,
     audits: u64,
     /// The longest time between two acknowledged transfers.
     longest_pause: Duration,
@@ -99,6 +103,7 @@ async fn transfer(sql: Sql, tally: Arc<Mutex<Tally>>) {
         let update = format!(
             "UPDATE accounts SET a = a + IF(id = {from}, -7, 7), b = b + 1 WHERE id IN ({from}, {to})"
         );
+        tally.lock().sent += 1;
         if let Ok(Ok(())) = timeout(TIMEOUT, sql.run(&update)).await {
             let mut tally = tally.lock();
             tally.acknowledged += 1;
@@ -115,14 +120,15 @@ async fn audit(sql: Sql, tally: &Mutex<Tally>) -> Result<()> {
     let before = tally.lock().acknowledged;
     let (balance, transfers) = totals(sql).await?;
     let mut tally = tally.lock();
-    // One more transfer can be in flight.
-    let possible = tally.earlier + before..=tally.earlier + tally.acknowledged + tally.failed + 1;
+    let possible = tally.earlier + tally.committed_anyway + before..=tally.earlier + tally.sent;
     if balance != 0 || !possible.contains(&transfers) {
         let text = format!(
             "a snapshot has a balance of {balance} and {transfers} transfers, not 0 and {possible:?}"
         );
         tally.violation.get_or_insert(text);
     }
+    let surplus = transfers.saturating_sub(tally.earlier + tally.sent - tally.failed);
+    tally.committed_anyway = tally.committed_anyway.max(surplus);
     tally.audits += 1;
     Ok(())
 }

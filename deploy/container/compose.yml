@@ -1,9 +1,9 @@
 # A group of three and three stores on one machine, to look at:
 #   make package
-#   docker build -f deploy/container/Containerfile -t pd-rs:1.0.0 . && docker compose -f deploy/container/compose.yml up
+#   docker build -f deploy/container/Containerfile -t pd-rs:1.1.0 . && docker compose -f deploy/container/compose.yml up
 # (The minimal image does as well: see the Containerfile.) The page is at http://127.0.0.1:2379/dashboard then.
 x-pd: &pd
-  image: pd-rs:1.0.0
+  image: pd-rs:1.1.0
   # Docker restarts a process after any exit code but 0, and cannot make exceptions. A process that ends with 78 (a directory of
   # another group, a member that was removed) does so at each start, and is restarted for ever. `docker compose ps` and the log
   # show this.
@@ -15,7 +15,7 @@ x-pd: &pd
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 x-store: &store
-  image: pd-rs:1.0.0
+  image: pd-rs:1.1.0
   entrypoint: [/store]
   restart: on-failure
   stop_grace_period: 30s

@@ -117,6 +117,10 @@ impl EtcdClient {
 fn respond<T>(responded: Result<Response<T>, Status>, of: impl Fn(T) -> Reply) -> Reply {
     match responded {
         Ok(response) => of(response.into_inner()),
+        // tonic gives a broken connection one of several codes. A status from the server has no source.
+        Err(status) if std::error::Error::source(&status).is_some() => {
+            Reply::Refused(Code::Unavailable, status.message().to_owned())
+        }
         Err(status) => Reply::Refused(status.code(), status.message().to_owned()),
     }
 }

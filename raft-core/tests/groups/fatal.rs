@@ -88,7 +88,7 @@ async fn no_write_is_acknowledged_after_a_failed_sync_of_the_log() {
         before = after;
     }
     let error = reported.recv_timeout(TIMEOUT).unwrap();
-    assert!(error.contains("sync failed: Input/output error"), "{error}");
+    assert!(error.contains(".raftlog: sync failed"), "{error}");
     eventually("the end of the group", || raft.status(GROUP).is_none().then_some(())).await;
 }
 

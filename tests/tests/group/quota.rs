@@ -35,10 +35,13 @@ async fn a_runaway_writer_stops_at_the_quota_and_the_usual_cure_returns_the_spac
         until(cluster.member(0), "status --all", expected).await?;
     }
 
-    until(cluster.member(0), "status --all", "those in /tidb/cdc/ take 16").await?;
+    until(cluster.member(0), "status --all", "the prefix /tidb/cdc/ take 16").await?;
     let rejected = kv.put(put("/other", 1)).await.err().context("a write beyond the quota")?;
     ensure!(rejected.message() == "etcdserver: mvcc: database space exceeded", "{rejected}");
-    kv.put(put("/tidb/server_id/7", 1)).await?;
+    for number in 0..8 {
+        kv.put(put(&format!("/tidb/server_id/{number}"), 1 << 20)).await?;
+    }
+    ensure!(kv.put(put("/tidb/server_id/8", 1)).await.is_err(), "server IDs can fill the disk");
     let disarm = AlarmRequest { action: AlarmAction::Deactivate.into(), ..Default::default() };
     ensure!(member.alarm(AlarmRequest::default()).await?.get_ref().alarms.len() == 1);
     ensure!(member.alarm(disarm).await.is_err());

@@ -23,7 +23,11 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
         bytes(limit)
     );
     summary.extend(member.largest_prefix.as_ref().map(|(prefix, size)| {
-        format!("; those in {} take {}", user_data(&prefix.escape_ascii().to_string()), bytes(*size))
+        format!(
+            "; those with the prefix {} take {}",
+            user_data(&prefix.escape_ascii().to_string()),
+            bytes(*size)
+        )
     }));
     Some(single(code, summary, "check the program that writes those keys"))
 }

@@ -153,7 +153,7 @@ impl Etcd {
         }
         self.restore_server_id_lease(&txn).await;
         let memory = self.memory.take(txn.bytes()).await;
-        if txn.needs_quota() {
+        if txn.puts(&|key| !self.writer.is_exempt_from_quota(key)) {
             self.writer.check_quota()?;
         }
         self.run_to_completion(|etcd| async move {

@@ -165,13 +165,11 @@ impl Transaction {
         self.operations().flat_map(of).collect()
     }
 
-    /// A TiDB that cannot refresh its server ID would close all its connections.
-    pub(super) fn needs_quota(&self) -> bool {
+    /// Whether any of its branches puts such a key.
+    pub(super) fn puts(&self, is_meant: &impl Fn(&[u8]) -> bool) -> bool {
         self.operations().any(|operation| match operation {
-            Operation::Put(put) => {
-                !crate::keys::is_tidb_server_id(&put.key) || put.value.as_ref().is_none_or(|it| it.len() > 1)
-            }
-            Operation::Txn(txn) => txn.needs_quota(),
+            Operation::Put(put) => is_meant(&put.key),
+            Operation::Txn(txn) => txn.puts(is_meant),
             Operation::Delete { .. } | Operation::Range(_) => false,
         })
     }

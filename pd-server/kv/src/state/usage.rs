@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
+use crate::keys::is_tidb_server_id;
+
 /// What a version takes besides its key and value: two positions, checksums and the map's own index.
 const VERSION_BYTES: usize = 64;
 /// Further prefixes count only in the total.
@@ -16,6 +18,8 @@ pub(super) const FILE_FACTOR: u64 = 2;
 const DISK_FACTOR: u64 = 2 * FILE_FACTOR + 2;
 /// A lack of disk space does not lower the quota below this, because the keys would not be its cause.
 const DISK_QUOTA_MIN: u64 = 16 << 20;
+/// TiDB's server IDs are exempt from the quota until they take this much. A server adds about 2 KiB per hour.
+const SERVER_ID_BYTES_MAX: u64 = 8 << 20;
 
 /// How much of its quota the state uses, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,6 +52,7 @@ pub(super) struct Usage(Mutex<UsedBytes>);
 #[derive(Default)]
 struct UsedBytes {
     total: u64,
+    of_server_ids: u64,
     by_prefix: BTreeMap<Vec<u8>, u64>,
 }
 
@@ -55,6 +60,9 @@ impl Usage {
     pub fn add(&self, key: &[u8], value_bytes: usize) {
         let (mut used, bytes) = (self.0.lock(), bytes_of(key, value_bytes));
         used.total += bytes;
+        if is_tidb_server_id(key) {
+            used.of_server_ids += bytes;
+        }
         for prefix in prefixes(key) {
             if let Some(known) = used.by_prefix.get_mut(prefix) {
                 *known += bytes;
@@ -67,6 +75,9 @@ impl Usage {
     pub fn remove(&self, key: &[u8], value_bytes: usize) {
         let (mut used, bytes) = (self.0.lock(), bytes_of(key, value_bytes));
         used.total = used.total.saturating_sub(bytes);
+        if is_tidb_server_id(key) {
+            used.of_server_ids = used.of_server_ids.saturating_sub(bytes);
+        }
         for prefix in prefixes(key) {
             match used.by_prefix.get_mut(prefix) {
                 Some(known) if *known > bytes => *known -= bytes,
@@ -79,11 +90,17 @@ impl Usage {
         self.0.lock().total
     }
 
-    /// The longest prefix that has at least a third of all bytes.
+    /// A TiDB that cannot refresh its server ID would close all its connections.
+    pub fn is_exempt(&self, key: &[u8]) -> bool {
+        is_tidb_server_id(key) && self.0.lock().of_server_ids < SERVER_ID_BYTES_MAX
+    }
+
+    /// The longest prefix that has at least a third of all bytes, or else the one with the most.
     pub fn largest_prefix(&self) -> Option<(Vec<u8>, u64)> {
         let used = self.0.lock();
-        let large = used.by_prefix.iter().filter(|(_, bytes)| **bytes >= used.total / 3);
-        large.max_by_key(|(name, _)| name.len()).map(|(name, bytes)| (name.clone(), *bytes))
+        let prefixes = used.by_prefix.iter();
+        let largest = prefixes.max_by_key(|(name, bytes)| ((**bytes).min(used.total / 3), name.len()));
+        largest.map(|(name, bytes)| (name.clone(), *bytes))
     }
 }
 
@@ -92,10 +109,13 @@ fn bytes_of(key: &[u8], value_bytes: usize) -> u64 {
     (2 * key.len() + value_bytes + VERSION_BYTES) as u64
 }
 
-/// The first two directories of a key, such as `/tidb/` and `/tidb/cdc/`.
+/// The first two directories of a key, such as `/tidb/` and `/tidb/cdc/`. A key without a directory has what
+/// precedes its first digit instead, such as `/checkpoint-`.
 fn prefixes(key: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let slashes = (1..key.len().min(PREFIX_BYTES_MAX)).filter(|at| key[*at] == b'/');
-    slashes.take(2).map(|last| &key[..=last])
+    let key = &key[..key.len().min(PREFIX_BYTES_MAX)];
+    let mut directories = (1..key.len()).filter(|at| key[*at] == b'/').map(|last| &key[..=last]);
+    let stem = || key.split(u8::is_ascii_digit).next().filter(|stem| stem.len() > 1);
+    [directories.next().or_else(stem), directories.next()].into_iter().flatten()
 }
 
 #[cfg(test)]
@@ -109,5 +129,30 @@ mod tests {
             let stopped_at = (0..disk_mib).find(|mib| quota(*mib).is_exceeded());
             assert_eq!(stopped_at, Some((disk_mib / 6).min(8 << 10) + 1));
         }
+    }
+
+    #[test]
+    fn the_largest_prefix_is_named_whatever_the_keys_look_like() {
+        for (keys, expected) in [
+            ("/tidb/cdc/1 /tidb/cdc/2 /tidb/ddl/1 /a/1", "/tidb/cdc/"),
+            ("/checkpoint-1 /checkpoint-2 /a/1", "/checkpoint-"),
+            ("counter counter /a/1", "counter"),
+            ("/a/1 /b/1 /b/2 /c/1 /d/1 /e/1 /f/1 /g/1", "/b/"),
+        ] {
+            let usage = Usage::default();
+            keys.split(' ').for_each(|key| usage.add(key.as_bytes(), 1_000));
+            assert_eq!(usage.largest_prefix().map(|(name, _)| name), Some(expected.into()), "{keys}");
+        }
+    }
+
+    #[test]
+    fn server_ids_are_exempt_only_while_they_are_small() {
+        let (usage, key) = (Usage::default(), b"/keyspaces/tidb/3/tidb/server_id/7");
+        usage.add(b"/other", 1 << 30);
+        assert!(usage.is_exempt(key) && !usage.is_exempt(b"/other"));
+        usage.add(key, 8 << 20);
+        assert!(!usage.is_exempt(key));
+        usage.remove(key, 8 << 20);
+        assert!(usage.is_exempt(key));
     }
 }

@@ -379,12 +379,17 @@ impl StateView {
         self.shared.quota()
     }
 
+    /// Whether another program may write this key beyond the quota.
+    pub(crate) fn is_exempt_from_quota(&self, key: &[u8]) -> bool {
+        self.shared.tables.load().usage.is_exempt(key)
+    }
+
     /// How many bytes [`Self::defragment`] would copy now. `None` if it would leave the file as it is.
     pub fn bytes_to_defragment(&self) -> Result<Option<u64>, KvError> {
         Ok(self.shared.tables.load().bytes_to_defragment()?)
     }
 
-    /// The prefix whose keys and history take a large part of the bytes, with their number.
+    /// The prefix whose keys and history take the most bytes, with their number.
     pub fn largest_prefix(&self) -> Option<(Vec<u8>, u64)> {
         self.shared.tables.load().usage.largest_prefix()
     }

@@ -185,7 +185,8 @@ impl TokenBucket {
         if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(key) {
             let oldest = self.clients.iter().max_by(|a, b| a.1.silent_periods.total_cmp(&b.1.silent_periods));
             let oldest = oldest.map(|(key, _)| key.clone());
-            oldest.and_then(|key| self.clients.remove(&key));
+            // It still spends what it was granted.
+            self.saved -= oldest.and_then(|key| self.clients.remove(&key)).map_or(0.0, |it| it.trickling);
         }
 
         let share = self.clients.entry(key.clone()).or_default();

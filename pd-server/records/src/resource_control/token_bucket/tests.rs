@@ -185,6 +185,16 @@ fn new_limits_forgive_debts() {
 }
 
 #[test]
+fn the_grant_of_a_client_that_loses_its_share_still_counts() {
+    let mut bucket = bucket(10, 10);
+    let share = ClientShare { trickling: 1_000.0, period_s: 5.0, ..Default::default() };
+    bucket.clients.extend((2..).take(CLIENTS_MAX).map(|client| ((client, String::new()), share)));
+    let before = bucket.tokens();
+    let granted = ask(&mut bucket, 1.0, 0).tokens;
+    assert!(bucket.clients.len() == CLIENTS_MAX && (before - granted - bucket.tokens()).abs() < 1.0);
+}
+
+#[test]
 fn absurd_numbers_leave_a_bucket_usable() {
     for mut bucket in [bucket(0, 0), bucket(1, 1), bucket(u64::MAX, i64::MAX)] {
         for needed in [f64::NAN, f64::INFINITY, f64::MAX, f64::MAX, -1.0, 5.0] {

@@ -1,5 +1,7 @@
 //! Tests timestamps that are asked for one by one, stored, or moved forward by hand.
 
+use std::time::Duration;
+
 use futures::stream;
 use proto::{pdpb, tsopb};
 use serde_json::json;
@@ -41,6 +43,28 @@ async fn timestamps_jump_forward_by_hand_and_never_back() {
     server.restart();
     let mut pd = server.connect().await;
     assert!(now(&mut pd).await > after);
+}
+
+#[tokio::test]
+async fn the_bound_comes_to_rest_while_timestamps_are_ahead_of_the_clock() {
+    let server = Server::start();
+    let ahead = now(&mut server.connect().await).await + (3_600_000 << 18);
+    server.post("admin/reset-ts", json!({"tso": ahead.to_string()})).await;
+    let saves = async || {
+        let (_, metrics) = server.http("GET", "/metrics").await;
+        let is_it = |line: &&str| line.starts_with("pd_tso_events") && line.contains("\"save\"");
+        metrics.lines().find(is_it).unwrap().to_owned()
+    };
+
+    // The leader looks at the bound every second, and needs 15 raises to gain its usual room.
+    for _ in 0..20 {
+        let before = saves().await;
+        tokio::time::sleep(Duration::from_millis(2_500)).await;
+        if saves().await == before {
+            return;
+        }
+    }
+    panic!("the bound keeps rising: {}", saves().await);
 }
 
 #[tokio::test]

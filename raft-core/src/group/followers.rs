@@ -26,6 +26,8 @@ pub(super) struct Follower {
     progressed_at: BootTime,
     pub disk_full: bool,
     pub stall: Option<Stall>,
+    /// When it last reported a stall.
+    stalled_at: Option<BootTime>,
     pub acknowledgements: Acknowledgements,
     pub snapshot: SnapshotDelivery,
 }
@@ -166,6 +168,7 @@ impl Follower {
             progressed_at: now,
             disk_full: false,
             stall: None,
+            stalled_at: None,
             acknowledgements: Acknowledgements::default(),
             snapshot: SnapshotDelivery::default(),
         }
@@ -182,6 +185,15 @@ impl Follower {
         if sent_at <= now {
             self.answered = self.answered.max(sent_at);
         }
+    }
+
+    pub fn reported(&mut self, stall: Option<Stall>, now: BootTime) {
+        self.stall = stall;
+        self.stalled_at = stall.map(|_| now).or(self.stalled_at);
+    }
+
+    pub fn was_stalled_within(&self, time: Duration, now: BootTime) -> bool {
+        self.stalled_at.is_some_and(|at| now < at + time)
     }
 
     /// Time since the last message from the member.

@@ -1,5 +1,7 @@
 //! Campaigns, role changes and their effect on the lease, and leadership transfers.
 
+use std::time::Duration;
+
 use super::Group;
 use super::elections::{is_campaign_cheap, may_have_granted_lease};
 use super::followers::Follower;
@@ -7,6 +9,10 @@ use super::transfer::{Fitness, Position, Transferee};
 use crate::Role;
 use crate::env::Env;
 use crate::inbox::Done;
+
+/// Disks that were slow together tend to recover together, and each member notices that with its next write. So
+/// a leader with a slow log waits this long before it resigns in favour of a member that has just recovered.
+const RECOVERED_AFTER: Duration = Duration::from_secs(2);
 
 impl Group {
     /// See [`crate::Handle::campaign`].
@@ -144,6 +150,9 @@ impl Group {
         };
         let raft = &self.raw.raft;
         let others = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != self.config.id);
+        let was_stalled =
+            |id| self.followers.get(id).is_some_and(|it| it.was_stalled_within(RECOVERED_AFTER, env.now));
+        let others = others.filter(|id| own != Fitness::Slow || !was_stalled(*id));
         let others = others.map(|id| self.transferee(id, env));
         let Some(to) = self.transfer.choose(others, own, raft.raft_log.last_index(), env.now) else { return };
         tracing::info!(group = self.id, to, "{message}");

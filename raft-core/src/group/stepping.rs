@@ -203,7 +203,7 @@ impl Group {
             follower.received(disk_full, env.now);
             if is_response {
                 follower.responded(echo, env.now);
-                follower.stall = stall;
+                follower.reported(stall, env.now);
             }
         }
         let raft = &self.raw.raft;

@@ -65,6 +65,23 @@ fn a_member_with_a_slow_log_relieves_a_leader_that_hangs_but_not_one_that_is_as_
 }
 
 #[test]
+fn a_slow_leader_gets_time_to_recover_too_before_it_resigns() {
+    let mut rig = Rig::leader();
+    while rig.env.stalls.lasting_stall().is_none() {
+        rig.env.stalls.writing(STALL_LIMIT / 4);
+        rig.env.stalls.written();
+    }
+    report(&mut rig, Stall::Log);
+    let recovered_at = rig.env.now;
+    while rig.group.transfer.transferee().is_none() {
+        assert!(rig.env.now < recovered_at + STALL_LIMIT, "the leader never resigns");
+        rig.respond_now(false);
+        rig.tick();
+    }
+    assert!(rig.env.now >= recovered_at + STALL_LIMIT / 2);
+}
+
+#[test]
 fn a_stalled_sole_voter_becomes_leader_and_stays() {
     let mut rig = Rig::busy_follower(&[1, 2, 3], GroupConfig::region(1));
     stall(&mut rig);

@@ -112,10 +112,14 @@ impl Node {
         let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
         stream.write_all(request.as_bytes()).await.ok()?;
         stream.read_to_string(&mut response).await.ok()?;
-        Some((
-            response.split(' ').nth(1)?.parse().ok()?,
-            response.split_once("\r\n\r\n")?.1.trim().to_owned(),
-        ))
+
+        let (head, body) = response.split_once("\r\n\r\n")?;
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        // A connection that a fault has cut can look like one that was closed.
+        if length.is_some_and(|length: usize| body.len() < length) {
+            return None;
+        }
+        Some((head.split(' ').nth(1)?.parse().ok()?, body.trim().to_owned()))
     }
 
     pub fn advertised_peer_url(&self, plan: &Plan) -> String {

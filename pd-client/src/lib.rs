@@ -35,5 +35,7 @@ pub use bytes::Bytes;
 pub use proto::{
     apipb, encryptionpb, eraftpb, keyspacepb, metapb, mvccpb, pdpb, raft_serverpb, replication_modepb,
 };
-pub use tls::{Settings as TlsSettings, SettingsError as TlsError, Tls, TlsFile};
+pub use tls::{
+    Connector, Protocol, Settings as TlsSettings, SettingsError as TlsError, Socket, Stream, Tls, TlsFile,
+};
 pub use {serde_json, tonic};

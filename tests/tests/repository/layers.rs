@@ -82,6 +82,16 @@ fn raft_core_links_no_database() -> Result<()> {
     Ok(())
 }
 
+/// Cargo would turn these features on for the whole program that uses a library.
+#[test]
+fn the_libraries_do_not_change_the_json_of_their_host() -> Result<()> {
+    for library in ["raft-core", "pd-client --no-default-features"] {
+        let tree = cargo(&format!("tree -p {library} -e normal --prefix none --format {{p}}:{{f}}"))?;
+        ensure!(!tree.contains("preserve_order") && !tree.contains("float_roundtrip"), "{tree}");
+    }
+    Ok(())
+}
+
 fn cargo(arguments: &str) -> Result<String> {
     let program = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let output =

@@ -56,41 +56,11 @@ impl AppState {
         let audit = AuditLog::open(&pd.config.data_dir, cipher, &pd.config.name);
         let hot_history = HotHistory::open(&pd.config.data_dir, cipher);
         let middleware = ServiceMiddleware::new(pd.kv.clone(), audit.clone());
-        let (leaders, tables) =
-            (Leaders::follow(&pd, stop.clone()), TableNames::new(pd.kv.clone(), &pd.config.tls));
+        let leaders = Leaders::follow(&pd, stop.clone());
+        let tables = TableNames::new(pd.kv.clone(), &pd.config.tls);
         let health_monitor = Arc::new(HealthMonitor::new(Arc::clone(&pd), sessions.clone(), tables.clone()));
-        tokio::spawn(Arc::clone(&health_monitor).watch(stop.clone()));
-        tokio::spawn(hot_history::follow(
-            hot_history.clone(),
-            sessions.clone(),
-            pd.replicated_config.clone(),
-            stop.clone(),
-        ));
-        tokio::spawn(access.clone().follow(stop.clone()));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(keep_dr_state_file(Arc::clone(&pd))));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(keep_backups(Arc::clone(&pd))));
-        tokio::spawn(middleware.clone().follow(stop.clone()));
-        if let Some(shadow) = &pd.shadow {
-            let follow = follow_shadow(Arc::clone(shadow), sessions.clone());
-            tokio::spawn(stop.clone().run_until_cancelled_owned(follow));
-        } else {
-            let (monitor, leaders) = (Arc::clone(&health_monitor), Arc::clone(&leaders));
-            let member = Arc::clone(&pd);
-            let record = sessions.clone().in_each_term(move |session| {
-                let events = events::record(Arc::clone(&session), Arc::clone(&monitor), Arc::clone(&leaders));
-                let pd = Arc::clone(&member);
-                async move {
-                    tokio::join!(
-                        events,
-                        heat_map::record(&pd, &session),
-                        record_growth(&session),
-                        expire_holds(&session)
-                    );
-                }
-            });
-            tokio::spawn(stop.clone().run_until_cancelled_owned(record));
-        }
-        Self(Arc::new(Owners {
+
+        let state = Self(Arc::new(Owners {
             pd,
             sessions,
             metrics,
@@ -101,7 +71,49 @@ impl AppState {
             audit,
             hot_history,
             middleware,
-        }))
+        }));
+        state.spawn_tasks(stop);
+        state
+    }
+
+    fn spawn_tasks(&self, stop: &CancellationToken) {
+        let Owners { pd, sessions, .. } = &**self;
+        tokio::spawn(Arc::clone(&self.health_monitor).watch(stop.clone()));
+        tokio::spawn(hot_history::follow(
+            self.hot_history.clone(),
+            sessions.clone(),
+            pd.replicated_config.clone(),
+            stop.clone(),
+        ));
+        tokio::spawn(self.access.clone().follow(stop.clone()));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(keep_dr_state_file(Arc::clone(pd))));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(keep_backups(Arc::clone(pd))));
+        tokio::spawn(self.middleware.clone().follow(stop.clone()));
+
+        if let Some(shadow) = &pd.shadow {
+            let follow = follow_shadow(Arc::clone(shadow), sessions.clone());
+            tokio::spawn(stop.clone().run_until_cancelled_owned(follow));
+        } else {
+            tokio::spawn(stop.clone().run_until_cancelled_owned(self.clone().record_in_each_term()));
+        }
+    }
+
+    /// Runs the leader's tasks that write records, which a shadow must not do.
+    async fn record_in_each_term(self) {
+        let sessions = self.sessions.clone();
+        let record = sessions.in_each_term(move |session| {
+            let state = self.clone();
+            async move {
+                let monitor = Arc::clone(&state.health_monitor);
+                tokio::join!(
+                    events::record(Arc::clone(&session), monitor, Arc::clone(&state.leaders)),
+                    heat_map::record(&state.pd, &session),
+                    record_growth(&session),
+                    expire_holds(&session)
+                );
+            }
+        });
+        Box::pin(record).await;
     }
 }
 

@@ -101,6 +101,7 @@ impl RestoredSnapshot {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(about(&error, "this server must be able to read and remove it")),
         };
+
         let advice = "remove it, and run `pd-ctl snapshot restore` again with an undamaged file";
         let damaged = |error: io::Error| about(&error, advice);
         let mut reader = SnapshotReader::open(BufReader::new(file)).map_err(damaged)?;
@@ -122,36 +123,22 @@ impl RestoredSnapshot {
             let text = format!("its revision {} exceeds the limit of {REVISION_MAX}", head.revision);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
+
         let keys = Keys::new(head.cluster_id);
-        let of_interest = [
-            keys.cluster(),
-            keys.timestamp(),
-            keys.alloc_id(),
-            keys.keyspace_alloc_id(),
-            keys.config(),
-            keys.recovery(),
-            keys.dr_auto_sync(),
-        ];
-        let (former, mut members) = (keys.former_members(), Vec::new());
-        let mut found = BTreeMap::new();
-        while let Some((key, value)) = next_record(&mut reader, &cipher)? {
-            if of_interest.iter().any(|known| *known == key) {
-                found.insert(Bytes::from(key), Bytes::from(value));
-            } else if key.starts_with(&former) {
-                members.push(value.into());
-            }
-        }
+        let Scanned { found, members } = scan(&mut reader, &cipher, &keys)?;
         if !found.contains_key(&keys.cluster()) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "no store had registered yet, so there is no cluster to restore",
             ));
         }
+
         let mut adapted = BTreeMap::from(skip_ids(&keys, &found)?);
         let bound_ns = bound_ns(&keys, &found)?;
         // Version 1.0 copies the record of an earlier recovery into its snapshots, but that has a value.
         let is_of_survivor = found.get(&keys.recovery()).is_some_and(Bytes::is_empty);
         let is_current = is_of_survivor && now_ns().saturating_sub(bound_ns) < SURVIVOR_AGE_NS_MAX;
+
         adapted.insert(keys.recovery(), Recovery { trusts_barriers: is_current, ..Recovery::now() }.encode());
         let dr_state = found.get(&keys.dr_auto_sync()).and_then(|state| no_longer_in_sync(state, bound_ns));
         adapted.extend(dr_state.map(|state| (keys.dr_auto_sync(), state)));
@@ -161,6 +148,7 @@ impl RestoredSnapshot {
         } else {
             adapted.insert(keys.config(), halted(found.get(&keys.config())));
         }
+
         Ok(Self {
             path,
             cluster_id: head.cluster_id,
@@ -247,6 +235,37 @@ impl Parts {
         }
         Ok(None)
     }
+}
+
+/// The records that a restore needs before it copies a snapshot.
+#[derive(Default)]
+struct Scanned {
+    /// Those that it checks or adapts, by key.
+    found: BTreeMap<Bytes, Bytes>,
+    members: Vec<Bytes>,
+}
+
+fn scan(reader: &mut SnapshotReader<BufReader<File>>, cipher: &Cipher, keys: &Keys) -> io::Result<Scanned> {
+    let of_interest = [
+        keys.cluster(),
+        keys.timestamp(),
+        keys.alloc_id(),
+        keys.keyspace_alloc_id(),
+        keys.config(),
+        keys.recovery(),
+        keys.dr_auto_sync(),
+    ];
+    let former_members = keys.former_members();
+
+    let mut scanned = Scanned::default();
+    while let Some((key, value)) = next_record(reader, cipher)? {
+        if of_interest.iter().any(|known| *known == key) {
+            scanned.found.insert(key.into(), value.into());
+        } else if key.starts_with(&former_members) {
+            scanned.members.push(value.into());
+        }
+    }
+    Ok(scanned)
 }
 
 fn next_record(

@@ -31,13 +31,6 @@ const HANGS_AFTER: Duration = Duration::from_secs(600);
 /// Never returns if backups are configured.
 pub async fn keep_backups(pd: Arc<Pd>) {
     let Some(config) = &pd.config.backup else { return };
-    let report = |problem: String| {
-        let mut reported = pd.members.directory().backup_problem.lock();
-        if !problem.is_empty() && *reported != problem {
-            warn!(problem, "the scheduled snapshot was not written");
-        }
-        *reported = problem;
-    };
     pd.caught_up.wait().await;
     loop {
         // Without a leader, the state may be old, and would get a name that says otherwise.
@@ -46,36 +39,54 @@ pub async fn keep_backups(pd: Arc<Pd>) {
             sleep(NOT_READY).await;
             continue;
         };
-        let (backups, kv) = (Backups::new(config, cluster_id, &pd.config.name), pd.kv.clone());
-        let directory = Arc::clone(pd.members.directory());
-        let now = UNIX_EPOCH + Duration::from_millis(pd.clock.record_ms());
-        directory.last_backup.lock().get_or_insert(now);
-        let update = move || {
-            let updated = backups.update(&kv, &directory.data_dir, now);
-            if let Some((newest, _)) =
-                backups.list(now).unwrap_or_default().pop().filter(|(at, _)| *at <= now)
-            {
-                *directory.last_backup.lock() = Some(newest);
+
+        let pause = match update_backups(&pd, config, cluster_id).await {
+            Ok(until_next) => {
+                pd.members.directory().backup_problem.lock().clear();
+                until_next
             }
-            updated
-        };
-        let mut attempt = pin!(pd.limits.low_priority().spawn_blocking(update));
-        let done = match timeout(HANGS_AFTER, &mut attempt).await {
-            Ok(done) => done,
-            Err(_elapsed) => {
-                report(format!("cannot write to {}, which does not respond", config.dir.display()));
-                attempt.await
+            Err(error) => {
+                report(&pd, format!("cannot write to {}: {error}", config.dir.display()));
+                config.interval
             }
         };
-        let done = done.unwrap_or_else(|ended| Err(io::Error::other(ended)));
-        report(
-            done.as_ref()
-                .err()
-                .map(|error| format!("cannot write to {}: {error}", config.dir.display()))
-                .unwrap_or_default(),
-        );
-        sleep(done.unwrap_or(config.interval).min(PAUSE_MAX)).await;
+        sleep(pause.min(PAUSE_MAX)).await;
     }
+}
+
+/// Writes a snapshot if one is due, and returns the time until the next.
+async fn update_backups(pd: &Pd, config: &BackupConfig, cluster_id: u64) -> io::Result<Duration> {
+    let backups = Backups::new(config, cluster_id, &pd.config.name);
+    let kv = pd.kv.clone();
+    let directory = Arc::clone(pd.members.directory());
+    let now = UNIX_EPOCH + Duration::from_millis(pd.clock.record_ms());
+    directory.last_backup.lock().get_or_insert(now);
+
+    let mut attempt = pin!(pd.limits.low_priority().spawn_blocking(move || {
+        let updated = backups.update(&kv, &directory.data_dir, now);
+        if let Some((newest, _)) = backups.list(now).unwrap_or_default().pop().filter(|(at, _)| *at <= now) {
+            *directory.last_backup.lock() = Some(newest);
+        }
+        updated
+    }));
+
+    let done = match timeout(HANGS_AFTER, &mut attempt).await {
+        Ok(done) => done,
+        Err(_elapsed) => {
+            report(pd, format!("cannot write to {}, which does not respond", config.dir.display()));
+            attempt.await
+        }
+    };
+    done.map_err(io::Error::other)?
+}
+
+/// Shows a problem in the status, and logs it unless it is the same as before.
+fn report(pd: &Pd, problem: String) {
+    let mut reported = pd.members.directory().backup_problem.lock();
+    if *reported != problem {
+        warn!(problem, "the scheduled snapshot was not written");
+    }
+    *reported = problem;
 }
 
 /// The age of this member's newest scheduled snapshot, or the time for which it has tried to write its first.

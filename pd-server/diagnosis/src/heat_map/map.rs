@@ -62,6 +62,7 @@ pub async fn map(kv: &Kv, keys: &Keys, tables: &TableNames, query: HeatQuery) ->
         Ok(asked.grid(&values))
     };
     let Grid { starts, cells, hottest } = kv.off_thread(read).await?;
+
     let mut named: Vec<Bytes> = Vec::new();
     for Peak { keys: [start, end], .. } in &hottest {
         named.extend([start.clone(), end.clone()]);
@@ -69,6 +70,7 @@ pub async fn map(kv: &Kv, keys: &Keys, tables: &TableNames, query: HeatQuery) ->
     }
     named.extend_from_slice(&starts);
     let names = tables.of_keys(named).await;
+
     let ends = starts.iter().skip(1).chain([&query.end]);
     let hot = |Peak { region: (region, store), keys: [start, end], rate, at_ms }| HotRegion {
         region: region.0,

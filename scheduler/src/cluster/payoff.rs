@@ -168,15 +168,16 @@ impl Cluster {
         span: usize,
         now: Time,
     ) -> Option<Gain> {
-        let ((giver, taker), work) = (pair, wanted.work[kind]);
-        let ((span_s, high, _), (.., low)) = giver.lasting(span).zip(taker.lasting(span))?;
+        let (giver, taker) = pair;
+        let work = wanted.work[kind];
+        let lasting = giver.lasting(span)?;
+        let low = taker.lasting(span)?.at_most;
+        let is_only_giver_limited = giver.record.is_limited && !taker.record.is_limited;
         let (span_s, high) = match giver.lasting(0) {
-            Some((_, high, _))
-                if giver.record.is_limited && !taker.record.is_limited && high > OVERLOADED =>
-            {
-                (HISTORY_S, high + HIDDEN)
+            Some(recent) if is_only_giver_limited && recent.at_least > OVERLOADED => {
+                (HISTORY_S, recent.at_least + HIDDEN)
             }
-            _ => (if self.heat.is_forecast { HISTORY_S } else { span_s }, high),
+            _ => (if self.heat.is_forecast { HISTORY_S } else { lasting.span_s }, lasting.at_least),
         };
 
         let settings = &self.config.scheduler_settings.hot_balance;

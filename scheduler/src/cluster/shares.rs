@@ -97,6 +97,14 @@ pub(crate) struct Level<'a> {
     pub now: f64,
 }
 
+/// The range in which a level has stayed for a span of time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Lasting {
+    pub span_s: f64,
+    pub at_least: f64,
+    pub at_most: f64,
+}
+
 pub(crate) type Shares = StoreMap<Share>;
 
 /// A store among its peers.
@@ -117,11 +125,16 @@ impl Share {
 }
 
 impl Level<'_> {
-    /// The seconds of the nth span, with the lowest and the highest level that has lasted for it.
-    pub fn lasting(&self, nth: usize) -> Option<(f64, f64, f64)> {
-        let (mean, (low, high)) = (self.record.means[..self.record.spans].get(nth)?, self.record.last);
-        let by = self.now - self.record.level;
-        Some(((SPANS[nth].0 as u64 * PERIOD_S) as f64, low.min(*mean) + by, high.max(*mean) + by))
+    /// The levels of the nth span, if the store has been measured for that long.
+    pub fn lasting(&self, nth: usize) -> Option<Lasting> {
+        let mean = *self.record.means[..self.record.spans].get(nth)?;
+        let (low, high) = self.record.last;
+        let moved = self.now - self.record.level;
+        Some(Lasting {
+            span_s: (SPANS[nth].0 as u64 * PERIOD_S) as f64,
+            at_least: low.min(mean) + moved,
+            at_most: high.max(mean) + moved,
+        })
     }
 
     /// This work as a part of the store's share.

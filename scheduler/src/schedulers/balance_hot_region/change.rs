@@ -49,43 +49,60 @@ impl HotChange {
         targets: &Targets,
         now: Time,
     ) -> Result<(), Refusal> {
-        let cluster = &control.cluster;
-        let (slot, view, steps) = self.steps(cluster, now)?;
+        let (slot, view, steps) = self.steps(&control.cluster, now)?;
         if self.moves_replica() {
-            let (size_mib, limit_mib) = (view.size_mib(), cluster.config.max_movable_hot_peer_mib);
-            if size_mib > limit_mib {
-                return Err(Refusal::TooLargeToMove { region: self.region, size_mib, limit_mib });
-            }
-            // Reads that a store cannot serve cost more than a copy that undoes an earlier one.
-            if !cluster.is_saturated(self.from) {
-                cluster.departures.check(self.region, self.to, self.cause(), now)?;
-            }
-            let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
-            let weight_kib = cluster.weight_kib(slot);
-            store.check_space(&cluster.config)?;
-            // Stricter than the balance of sizes, which would otherwise take a replica away again.
-            if !cluster.has_room(store, weight_kib) || targets.is_overfilled(cluster, self.to, 0) {
-                return Err(Refusal::AboveTarget(self.to));
-            }
-            if targets.is_underfilled(cluster, self.from) {
-                return Err(Refusal::BelowTarget(self.from));
-            }
-            may_take_hot(cluster, store, weight_kib, now)?;
-            // Snapshots can take minutes, so one place stays free for leader transfers.
-            let limit = cluster.config.hot_region_schedule_limit;
-            let running = control.count(OperatorKind::HotRegion);
-            if running >= limit.saturating_sub(1).max(1) {
-                return Err(Refusal::OperatorLimit { item: "hot-region-schedule-limit", running, limit });
-            }
+            self.check_copy(control, targets, slot, view.size_mib(), now)?;
         }
-        let plan = OperatorPlan { cause: self.cause(), steps, gain: self.gain(cluster, slot) };
+
+        let plan = OperatorPlan { cause: self.cause(), steps, gain: self.gain(&control.cluster, slot) };
         control.start(now, slot, &view, plan)?;
+
         match self.action {
             HotAction::Split => control.cluster.heat.set_split_tried(self.region),
             HotAction::MoveReplica => {
                 control.cluster.departures.note(self.region, self.from, self.cause(), now);
             }
             HotAction::TransferLeader => {}
+        }
+        Ok(())
+    }
+
+    /// The conditions that only apply to copying a replica.
+    fn check_copy(
+        &self,
+        control: &OperatorController,
+        targets: &Targets,
+        slot: Slot,
+        size_mib: u64,
+        now: Time,
+    ) -> Result<(), Refusal> {
+        let cluster = &control.cluster;
+        let limit_mib = cluster.config.max_movable_hot_peer_mib;
+        if size_mib > limit_mib {
+            return Err(Refusal::TooLargeToMove { region: self.region, size_mib, limit_mib });
+        }
+        // Reads that a store cannot serve cost more than a copy that undoes an earlier one.
+        if !cluster.is_saturated(self.from) {
+            cluster.departures.check(self.region, self.to, self.cause(), now)?;
+        }
+
+        let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
+        let weight_kib = cluster.weight_kib(slot);
+        store.check_space(&cluster.config)?;
+        // Stricter than the balance of sizes, which would otherwise take a replica away again.
+        if !cluster.has_room(store, weight_kib) || targets.is_overfilled(cluster, self.to, 0) {
+            return Err(Refusal::AboveTarget(self.to));
+        }
+        if targets.is_underfilled(cluster, self.from) {
+            return Err(Refusal::BelowTarget(self.from));
+        }
+        may_take_hot(cluster, store, weight_kib, now)?;
+
+        // Snapshots can take minutes, so one place stays free for leader transfers.
+        let limit = cluster.config.hot_region_schedule_limit;
+        let running = control.count(OperatorKind::HotRegion);
+        if running >= limit.saturating_sub(1).max(1) {
+            return Err(Refusal::OperatorLimit { item: "hot-region-schedule-limit", running, limit });
         }
         Ok(())
     }

@@ -68,7 +68,8 @@ async fn a_fourth_store_serves_its_share_of_skewed_reads_within_five_minutes() -
     let sql = scenario.sql();
     sql.create_table("hot", 600 * REGIONS).await?;
     sql.split_table("hot", 6 * REGIONS).await?;
-    widen(sql).await?;
+    // Four stores then read 30 MB/s each. Below about 25 MB/s, a copy takes longer to pay for itself.
+    widen(sql, 25_000).await?;
     scenario.settled(3).await?;
     scenario.pd.run("store limit all 15").await?;
     let mut readers: JoinSet<Result<()>> = JoinSet::new();
@@ -107,10 +108,11 @@ async fn a_fourth_store_serves_its_share_of_skewed_reads_within_five_minutes() -
     scenario.finish().await
 }
 
-/// Gives the rows that are read 5 MB in all, because PD leaves stores with only a trickle of reads alone.
-async fn widen(sql: Sql) -> Result<()> {
+/// Fills the 1,200 rows that are read, because PD leaves stores with only a trickle of reads alone.
+async fn widen(sql: Sql, row_bytes: usize) -> Result<()> {
     sql.run("ALTER TABLE hot ADD COLUMN filling BLOB").await?;
-    sql.run(&format!("UPDATE hot SET filling = REPEAT('x', 4096) WHERE id < {}", 100_000 * REGIONS)).await
+    let end = 100_000 * REGIONS;
+    sql.run(&format!("UPDATE hot SET filling = REPEAT('x', {row_bytes}) WHERE id < {end}")).await
 }
 
 /// The number of coprocessor requests that each TiKV has served, by its own metrics.
@@ -137,7 +139,7 @@ async fn spread() -> Result<(Scenario, JoinSet<Result<()>>)> {
     scenario.pd.run("scheduler remove balance-leader-scheduler").await?;
     sql.create_table("hot", 100 * REGIONS).await?;
     sql.split_table("hot", REGIONS).await?;
-    widen(sql).await?;
+    widen(sql, 4_096).await?;
     for region in sql.regions_of("hot").await? {
         scenario.transfer_leader(region, first).await?;
     }

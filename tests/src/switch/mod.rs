@@ -335,12 +335,16 @@ pub async fn to_a_new_group(program: PathBuf) -> Result<()> {
 pub async fn after_an_upgrade(program: PathBuf, released: &Path, replaced: usize) -> Result<()> {
     let mut sites = Sites::start(3, 0, Some(program)).await?;
     sites.bootstrap().await?;
+    // tikv/pd stores its configuration once a store runs, and only that shows where this cluster came from.
+    let (config, change) = (format!("{}/pd/api/v1/config", sites.url(2)), r#"{"leader-schedule-limit": 5}"#);
+    http::expect("POST", &config, change, 200, "").await?;
     allow(&sites.url(2)).await?;
+
     for index in 0..replaced {
         sites.stop_old(index).await?;
         sites.process(index).start_mut().program = released.to_owned();
         sites.process(index).start()?;
-        // Version 0.3 is not ready before a store reports, and this one never does.
+        // An earlier release may not be ready before a store reports, and this one never does.
         sites.wait_for_route(index, "pd/ping").await?;
     }
     // Until most members are replaced, that release rejects etcd's API.

@@ -36,6 +36,11 @@ impl Sites {
         let mut sites = Sites { cluster, old };
         (0..members).try_for_each(|index| sites.start_old(index))?;
         sites.cluster.wait_for_pd_leader().await?;
+        for index in 0..members {
+            let config = format!("{}/pd/api/v1/config", sites.url(index));
+            eventually("a member to know its leader", TIMEOUT, async || http::get(&config).await).await?;
+        }
+
         for index in 0..stores {
             // tikv/pd rejects a concurrent bootstrap with an error that our store does not retry.
             sites.cluster.store(index).start()?;

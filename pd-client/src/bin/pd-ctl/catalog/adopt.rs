@@ -79,11 +79,14 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     }
 
     let tls = session.http.tls();
-    let http = Http::new(client::endpoints(url)?).over(tls.clone())?;
+    let given = client::endpoints(url)?;
     let old = OldGroup::connect_with_tls(url, tls.clone()).await.map_err(failed)?;
     let records = old.records().await.map_err(failed)?;
-
     let mut obstacle = group_obstacle(&old, &records, url).await?;
+
+    // A follower may show outdated settings. With an obstacle, the leader may be out of reach.
+    let leader = old.leader_url().filter(|_| obstacle.is_none());
+    let http = Http::new(leader.map_or(Ok(given), client::endpoints)?).over(tls.clone())?;
     // A fenced group has no leader that could show its settings, or count its Regions.
     let settings = get(&http, "/pd/api/v1/config", "the settings").await;
     let settings =

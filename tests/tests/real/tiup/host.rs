@@ -115,8 +115,9 @@ impl Host {
     /// Runs `tiup cluster VERB NAME REST`.
     pub async fn cluster(&self, verb: &str, rest: &str) -> Result<String> {
         let (program, began) = (self.programs.file("tiup-cluster")?, Instant::now());
-        let said =
-            self.run(&program, &format!("--ssh=none --yes --wait-timeout=600 {verb} test {rest}")).await;
+        // Concurrent tasks of tiup 1.16 rewrite one `ca.crt` while others copy it, so a copy can be empty.
+        let flags = "--ssh=none --yes --wait-timeout=600 --concurrency=1";
+        let said = self.run(&program, &format!("{flags} {verb} test {rest}")).await;
         eprintln!("{verb} {rest}: {:.0?}", began.elapsed());
         said
     }

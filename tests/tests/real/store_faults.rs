@@ -190,6 +190,8 @@ async fn a_new_store_gets_replicas_while_the_second_data_centre_is_down() -> Res
     replication_state(&scenario, "sync").await?;
     let (west, region) = (scenario.store_id(2).await?, scenario.sql().regions_of("accounts").await?[1]);
     scenario.expect(STORE_AWAY);
+    // Writes wait for the dead store until the state is async.
+    scenario.expect(&["DR_WRITES_BLOCKED"]);
     scenario.tikv[2].process.kill()?;
     replication_state(&scenario, "async").await?;
     let new = scenario.add_tikv(&[EAST]).await?[0];

@@ -133,8 +133,7 @@ pub(super) async fn check_group(old: &OldGroup, tls: &Tls) -> Result<(), String>
     let records = old.records().await.map_err(|error| error.to_string())?;
     old.obstacle(&records).await.map_or(Ok(()), Err)?;
     old.unreachable_leader().await.map_or(Ok(()), Err)?;
-    settings_obstacle(&old_http::settings(tls, old.leader_url().unwrap_or(old.url())).await?)
-        .map_or(Ok(()), Err)
+    settings_obstacle(&old_http::settings(tls, old.url()).await?).map_or(Ok(()), Err)
 }
 
 /// A clock that is behind does no harm, because timestamps continue above the old ones.

@@ -91,8 +91,8 @@ fn resign_route(leader: &str, members: &[Member], own: &Member) -> String {
     format!("/pd/api/v1/leader/transfer/{}", name.replace('+', "%20"))
 }
 
-/// The configuration of the member at `url`. Pass the leader, because a follower of v8.5.7 shows its own
-/// outdated copy of most sections.
+/// The configuration of the member at `url`. A follower of v8.5.7 shows its own, possibly outdated
+/// copy of most sections.
 pub(super) async fn settings(tls: &Tls, url: &str) -> Result<serde_json::Value, String> {
     let body = ask(tls, url, Method::GET, "/pd/api/v1/config").await?;
     serde_json::from_slice(&body).map_err(|error| format!("its configuration: {error}"))

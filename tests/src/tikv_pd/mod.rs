@@ -79,7 +79,7 @@ struct PdState {
     stats: BTreeMap<u64, pdpb::StoreStats>,
     clock_behind: Duration,
     /// The client URL in the list of members, if it is not the true one.
-    advertised_url: Option<String>,
+    advertised_urls: Vec<String>,
     /// Reads of its etcd that will fail after the leader has stopped.
     failing_reads: usize,
     /// A transaction that a client of its etcd commits between two pages of a read, once the leader has
@@ -214,9 +214,9 @@ impl TikvPd {
         self.shared.state().etcd.delete(key.as_bytes());
     }
 
-    /// Lists itself with another client URL, or with the true one again.
-    pub fn advertise(&self, url: Option<&str>) {
-        self.shared.state().advertised_url = url.map(str::to_owned);
+    /// Lists itself with these client URLs. Without any, it lists the true one again.
+    pub fn advertise(&self, urls: &[&str]) {
+        self.shared.state().advertised_urls = urls.iter().map(ToString::to_string).collect();
     }
 
     /// Lets so many reads of its etcd fail once the leader has stopped, as during an election of etcd.

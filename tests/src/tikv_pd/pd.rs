@@ -93,8 +93,8 @@ impl Shared {
 impl Pd for Shared {
     async fn get_members(&self, _: Request<pdpb::GetMembersRequest>) -> GrpcResult<pdpb::GetMembersResponse> {
         let (state, mut own) = (self.state(), self.own.clone());
-        if let Some(url) = &state.advertised_url {
-            own.client_urls = vec![url.clone()];
+        if !state.advertised_urls.is_empty() {
+            own.client_urls.clone_from(&state.advertised_urls);
         }
         let leader = state.leads.then(|| own.clone());
         Ok(Response::new(pdpb::GetMembersResponse {

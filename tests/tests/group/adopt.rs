@@ -319,11 +319,14 @@ async fn before_the_fence_nothing_changes_and_after_it_one_can_go_back() -> Resu
     ensure!(said.contains("/tidb/large has 1310731 bytes") && !old.is_fenced(), "{said}");
     old.delete("/tidb/large");
     // A refused connection would look like a stopped leader.
-    old.advertise(Some(&format!("http://127.0.0.1:{}", ports::free()?)));
+    let closed = format!("http://127.0.0.1:{}", ports::free()?);
+    old.advertise(&[&closed]);
     let said = refusal(cluster.member(0).process_mut())?;
     ensure!(said.contains("no member gives this machine a timestamp") && !old.is_fenced(), "{said}");
     ensure!(!check(&old)?.1, "pd-ctl has not noticed it");
-    old.advertise(None);
+    old.advertise(&[&closed, &old.url]);
+    ensure!(check(&old)?.1, "pd-ctl has tried only the leader's first URL");
+    old.advertise(&[]);
 
     cluster.start_members()?;
     eventually("the fence", TIMEOUT, async || {

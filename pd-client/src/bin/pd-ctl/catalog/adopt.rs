@@ -84,9 +84,11 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let records = old.records().await.map_err(failed)?;
     let mut obstacle = group_obstacle(&old, &records, url).await?;
 
-    // A follower may show outdated settings. With an obstacle, the leader may be out of reach.
+    // The leader comes first, because a follower may show outdated settings. With an obstacle, the leader
+    // may be out of reach.
     let leader = old.leader_url().filter(|_| obstacle.is_none());
-    let http = Http::new(leader.map_or(Ok(given), client::endpoints)?).over(tls.clone())?;
+    let leader = leader.map(client::endpoints).transpose()?.unwrap_or_default();
+    let http = Http::new([leader, given].concat()).over(tls.clone())?;
     // A fenced group has no leader that could show its settings, or count its Regions.
     let settings = get(&http, "/pd/api/v1/config", "the settings").await;
     let settings =

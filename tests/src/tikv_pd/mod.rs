@@ -78,7 +78,7 @@ struct PdState {
     regions: BTreeMap<Bytes, pdpb::RegionHeartbeatRequest>,
     stats: BTreeMap<u64, pdpb::StoreStats>,
     clock_behind: Duration,
-    /// The client URL in the list of members, if it is not the true one.
+    /// Its client URLs in the list of members, if they differ from the true one.
     advertised_urls: Vec<String>,
     /// Reads of its etcd that will fail after the leader has stopped.
     failing_reads: usize,

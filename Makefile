@@ -9,7 +9,7 @@ T ?=
 REAL ?=
 PD ?=
 # The last release.
-BASE ?= 496749bd
+BASE ?= 4ced2d86
 # One test per core for each group in .config/nextest.toml.
 JOBS ?= $(shell echo $$((3 * $$(nproc))))
 

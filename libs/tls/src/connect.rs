@@ -1,6 +1,7 @@
 //! The client's side of a new connection.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Error};
@@ -30,6 +32,8 @@ pub struct Connector {
     tls: Tls,
     protocol: Protocol,
     limit: Duration,
+    /// The only one of the host's addresses that may be used.
+    only: Option<SocketAddr>,
 }
 
 impl Tls {
@@ -38,8 +42,17 @@ impl Tls {
     /// # Errors
     /// Nobody listens there, the server does not speak TLS, or one side refuses the other's certificate.
     pub async fn connect(&self, address: &str, protocol: Protocol) -> io::Result<Stream> {
+        self.connect_at(address, None, protocol).await
+    }
+
+    async fn connect_at(
+        &self,
+        address: &str,
+        only: Option<SocketAddr>,
+        protocol: Protocol,
+    ) -> io::Result<Stream> {
         let address = without_scheme(address);
-        let stream = self.socket(address).await?;
+        let stream = self.socket(address, only).await?;
         let Some(configs) = self.configs() else { return Ok(Stream::Plain(stream)) };
         // Boxed, so that connections without TLS need no memory for it.
         match Box::pin(handshake(&configs, address, protocol, stream)).await {
@@ -48,7 +61,7 @@ impl Tls {
                 if self.0.throttle.is_due(USES_PLAIN_TEXT, "") {
                     warn!(server = address, %error, "{USES_PLAIN_TEXT}");
                 }
-                self.socket(address).await.map(Stream::Plain)
+                self.socket(address, only).await.map(Stream::Plain)
             }
             Err(error) => Err(error),
         }
@@ -56,7 +69,7 @@ impl Tls {
 
     /// Opens connections for an HTTP client, each within `limit`.
     pub fn connector(&self, protocol: Protocol, limit: Duration) -> Connector {
-        Connector { tls: self.clone(), protocol, limit }
+        Connector { tls: self.clone(), protocol, limit, only: None }
     }
 
     /// The endpoint of gRPC at `host:port`. A scheme in front of it does not matter.
@@ -79,8 +92,23 @@ impl Tls {
         endpoint.connect_with_connector_lazy(self.connector(Protocol::Grpc, CHANNEL_CONNECT_MAX))
     }
 
-    async fn socket(&self, address: &str) -> io::Result<Socket> {
-        let stream = self.dial(address).await?;
+    /// One lazy channel for each address of the endpoint's host, whose name may stand for several servers.
+    ///
+    /// # Errors
+    /// The name has never resolved.
+    pub async fn channel_per_address(&self, endpoint: &Endpoint) -> io::Result<Vec<Channel>> {
+        let addresses = self.0.resolver.resolve(&host_and_port(endpoint.uri())).await?;
+        let connector = self.connector(Protocol::Grpc, CHANNEL_CONNECT_MAX);
+        let connectors =
+            addresses.into_iter().map(|only| Connector { only: Some(only), ..connector.clone() });
+        Ok(connectors.map(|connector| endpoint.connect_with_connector_lazy(connector)).collect())
+    }
+
+    async fn socket(&self, address: &str, only: Option<SocketAddr>) -> io::Result<Socket> {
+        let stream = match only {
+            Some(only) => TcpStream::connect(only).await?,
+            None => self.dial(address).await?,
+        };
         // Otherwise a small message waits for the acknowledgement of the one before.
         stream.set_nodelay(true)?;
         Ok(Socket(stream))
@@ -97,16 +125,19 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
-        let Self { tls, protocol, limit } = self.clone();
+        let Self { tls, protocol, limit, only } = self.clone();
         Box::pin(async move {
-            let port = to.port_u16().unwrap_or(if to.scheme_str() == Some("https") { 443 } else { 80 });
-            let address = format!("{}:{port}", to.host().unwrap_or_default());
-            let connected = timeout(limit, tls.connect(&address, protocol)).await;
+            let connected = timeout(limit, tls.connect_at(&host_and_port(&to), only, protocol)).await;
             connected
                 .map_err(|_| io::Error::new(ErrorKind::TimedOut, "the connection attempt timed out"))?
                 .map(TokioIo::new)
         })
     }
+}
+
+fn host_and_port(uri: &Uri) -> String {
+    let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+    format!("{}:{port}", uri.host().unwrap_or_default())
 }
 
 /// The `host:port` of a URL of a server.

@@ -334,7 +334,19 @@ impl Keys {
         self.under("recovery/start")
     }
 
-    /// Prefix of the records of that group's members. Their IDs follow it.
+    /// Exists in such a group until a store has reported to it. It has the end of the survivor's log as JSON,
+    /// and is empty after a restore from a backup.
+    pub fn provisional(&self) -> Bytes {
+        self.under("recovery/provisional")
+    }
+
+    /// Only in the snapshot of a survivor: prefix of the keys that have a lease. Each record is a protobuf
+    /// `KeyValue`.
+    pub(crate) fn leased_keys(&self) -> Bytes {
+        self.under("recovery/leased/")
+    }
+
+    /// Prefix of the records of the lost group's members. Their IDs follow it.
     pub fn former_members(&self) -> Bytes {
         self.under("recovery/member/")
     }

@@ -14,6 +14,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use api::{IDS_SKIPPED, RESTORED_FILE, SnapshotReader, continue_above};
 use bytes::Bytes;
 use disk::Cipher;
+use prost::Message;
+use proto::mvccpb;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tracing::{info, warn};
@@ -82,6 +84,7 @@ pub struct RestoredSnapshot {
 pub struct Parts {
     reader: SnapshotReader<BufReader<File>>,
     cipher: Cipher,
+    leased_keys: Bytes,
     /// The last part. These records are left out when the file is read.
     adapted: BTreeMap<Bytes, Bytes>,
     has_ended: bool,
@@ -140,6 +143,10 @@ impl RestoredSnapshot {
         let is_current = is_of_survivor && now_ns().saturating_sub(bound_ns) < SURVIVOR_AGE_NS_MAX;
 
         adapted.insert(keys.recovery(), Recovery { trusts_barriers: is_current, ..Recovery::now() }.encode());
+        adapted.insert(
+            keys.provisional(),
+            found.get(&keys.provisional()).filter(|_| is_of_survivor).cloned().unwrap_or_default(),
+        );
         let dr_state = found.get(&keys.dr_auto_sync()).and_then(|state| no_longer_in_sync(state, bound_ns));
         adapted.extend(dr_state.map(|state| (keys.dr_auto_sync(), state)));
         if is_current {
@@ -180,6 +187,7 @@ impl RestoredSnapshot {
         Ok(Parts {
             reader,
             cipher: self.cipher.clone(),
+            leased_keys: Keys::new(self.cluster_id).leased_keys(),
             adapted: self.adapted.clone(),
             has_ended: false,
             next: None,
@@ -219,7 +227,10 @@ impl Parts {
                 self.next = Some((key, value));
                 break;
             }
-            part.push(Op::put(key, value));
+            part.push(match key.starts_with(&self.leased_keys) {
+                true => Op::Import(mvccpb::KeyValue::decode(value)?.into()),
+                false => Op::put(key, value),
+            });
         }
         if part.is_empty() && !std::mem::replace(&mut self.has_ended, true) {
             part = self.adapted.iter().map(|(key, value)| Op::put(key.clone(), value.clone())).collect();
@@ -253,6 +264,7 @@ fn scan(reader: &mut SnapshotReader<BufReader<File>>, cipher: &Cipher, keys: &Ke
         keys.keyspace_alloc_id(),
         keys.config(),
         keys.recovery(),
+        keys.provisional(),
         keys.dr_auto_sync(),
     ];
     let former_members = keys.former_members();
@@ -389,6 +401,7 @@ mod tests {
             put(&keys.config(), &halted.into()),
             // No keyspace existed at the snapshot.
             put(&keys.keyspace_alloc_id(), &keys::encode_be(200_000)),
+            put(&keys.provisional(), &Bytes::new()),
             put(&keys.recovery(), &found.adapted[&keys.recovery()]),
         ];
         let recovery: Recovery = serde_json::from_slice(&found.adapted[&keys.recovery()]).unwrap();

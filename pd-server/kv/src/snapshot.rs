@@ -8,6 +8,8 @@ use std::path::Path;
 
 use api::{ClusterKeys, SnapshotEncoder, SnapshotHead};
 use disk::Cipher;
+use prost::Message;
+use proto::mvccpb;
 
 use crate::data_dir::DataDir;
 use crate::keys::Keys;
@@ -24,6 +26,7 @@ pub struct Snapshot {
     rest: KeyRange,
     encoder: SnapshotEncoder,
     cipher: Cipher,
+    keeps_leases: bool,
 }
 
 impl Snapshot {
@@ -46,6 +49,7 @@ impl Snapshot {
                 SnapshotEncoder::new(head)
             },
             cipher: kept_by.map(|dir| dir.space().cipher().clone()).unwrap_or_default(),
+            keeps_leases: false,
         };
         if let Some(secrets) = secrets {
             snapshot
@@ -71,11 +75,12 @@ impl Snapshot {
         self.revision
     }
 
-    /// Marks this as the newest state that is left of the group, so that its settings and barriers are
-    /// trusted.
-    pub fn of_survivor(mut self) -> Result<Self, KvError> {
+    /// Marks this as the newest state that is left of the group, so that its settings are trusted. It keeps the
+    /// leases, because their holders still rely on them. `log_end` is the record of [`Keys::provisional`].
+    pub fn of_survivor(mut self, log_end: &[u8]) -> Result<Self, KvError> {
         self.add(&self.keys.recovery(), b"")?;
-        Ok(self)
+        self.add(&self.keys.provisional(), log_end)?;
+        Ok(Self { keeps_leases: true, ..self })
     }
 
     /// Writes and syncs a file that only its owner can read, because the state can contain clients' secrets.
@@ -97,11 +102,17 @@ impl Snapshot {
     pub fn next_part(mut self, kv: &StateView) -> Result<(Vec<u8>, Option<Self>), KvError> {
         let kvs = kv.first(&self.rest, PAGE, self.revision)?;
         let Some(last) = kvs.last() else { return Ok((self.encoder.finish(), None)) };
-        // Leases end with their group, and the new group needs the members only to shut them out.
+        // The leases in a backup have long expired, and a new group needs the members only to shut them out.
         let is_for_tikv_pd = matches!(kv.phase(), Phase::HandedBack(_));
+        let leases = self.keeps_leases.then(|| self.keys.leases());
         for kv in &kvs {
-            if kv.lease == 0 && !self.keys.is_of_this_group(&kv.key) {
+            let is_kept_lease = leases.as_ref().is_some_and(|leases| kv.key.starts_with(leases));
+            if kv.lease == 0 && !self.keys.is_of_this_group(&kv.key) || is_kept_lease {
                 self.add(&kv.key, &kv.value)?;
+            } else if kv.lease != 0 && self.keeps_leases {
+                // Locks and elections are decided by the revisions at which their keys were created.
+                let record = mvccpb::KeyValue::from(kv.clone()).encode_to_vec();
+                self.add(&[self.keys.leased_keys(), kv.key.clone()].concat(), &record)?;
             } else if let Some(key) = self.keys.as_former_member(&kv.key).filter(|_| !is_for_tikv_pd) {
                 self.add(&key, &kv.value)?;
             }

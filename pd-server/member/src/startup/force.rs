@@ -111,7 +111,7 @@ async fn save_state(config: &Config, data_dir: &Arc<DataDir>) -> Result<(), Star
     let data_dir = Arc::clone(data_dir);
     let saved = spawn_blocking(move || {
         runtime.stop();
-        let snapshot = Snapshot::begin(&view, cluster_id, Some(&data_dir)).and_then(Snapshot::of_survivor);
+        let snapshot = Snapshot::begin(&view, cluster_id, Some(&data_dir)).and_then(|it| it.of_survivor(b""));
         let draft = data_dir.path().join(format!("{RESTORED_FILE}.draft"));
         snapshot.map_err(io::Error::other)?.save(&view, &draft)?;
         fs::rename(draft, data_dir.path().join(RESTORED_FILE))?;

@@ -39,8 +39,7 @@ const SURVIVOR_AGE_NS_MAX: u64 = 24 * 3_600 * 1_000_000_000;
 pub struct Recovery {
     /// In ms since 1970.
     pub at_ms: u64,
-    /// The records were current enough to believe that their GC barriers have held. Otherwise a paused
-    /// changefeed could never resume, because it asks for a new barrier while its old one keeps GC in place.
+    /// The records came from a recent survivor, so their GC safe points and barriers count as current.
     pub trusts_barriers: bool,
     /// The old group still had a leader.
     pub is_rehearsal: bool,

@@ -9,6 +9,7 @@ mod client_library;
 mod deployment_tools;
 mod encryption;
 mod full_disk;
+mod gc_after_recovery;
 mod member_starts;
 mod members;
 mod old_format;

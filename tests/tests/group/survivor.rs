@@ -2,10 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{
-    AdvanceGcSafePointRequest, AdvanceTxnSafePointRequest, GetMembersRequest, RequestHeader,
-    UpdateGcSafePointRequest, UpdateServiceGcSafePointRequest,
-};
+use proto::pdpb::{GetMembersRequest, RequestHeader, UpdateServiceGcSafePointRequest};
 use testkit::cluster::binaries::{printed, run_pd_ctl};
 use testkit::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
 
@@ -52,22 +49,6 @@ async fn grants_barrier(url: &str, cluster_id: u64, service: &'static str, safe_
     Ok(response.into_inner().min_safe_point <= safe_point)
 }
 
-/// A round of the garbage collector that ends at a recovered barrier proves nothing about the lost group.
-async fn gc_stays_before(barrier: u64, member: &Member, cluster_id: u64) -> Result<()> {
-    let mut pd = PdClient::connect(member.client_url()).await?;
-    let header = Some(RequestHeader { cluster_id, ..Default::default() });
-    let request =
-        AdvanceTxnSafePointRequest { header: header.clone(), keyspace_scope: None, target: barrier + MINUTE };
-    let target = pd.advance_txn_safe_point(request).await?.get_ref().new_txn_safe_point;
-    // The service moves on between the collector's two calls.
-    ensure!(grants_barrier(&member.client_url(), cluster_id, "cdc", barrier + 30 * MINUTE).await?);
-    let request = AdvanceGcSafePointRequest { header, keyspace_scope: None, target };
-    let response = pd.advance_gc_safe_point(request).await?.into_inner();
-    ensure!(response.new_gc_safe_point == 0 && response.header.is_some_and(|it| it.error.is_none()));
-    ensure!(!grants_barrier(&member.client_url(), cluster_id, "br", barrier + 5 * MINUTE).await?);
-    until(member, "status --all", "GC_UNCONFIRMED").await
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_survivor_continues_once_with_its_state_and_stops_the_old_members() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(3, 1)).await?;
@@ -92,7 +73,7 @@ async fn a_survivor_continues_once_with_its_state_and_stops_the_old_members() ->
         http::get_json(&format!("{}/pd/api/v1/config/schedule", cluster.member(2).client_url())).await?;
     ensure!(!schedule["halt-scheduling"].to_string().contains("true"), "{schedule}");
     ensure!(client.alloc_id().await? > id && client.get_timestamp().await? > timestamp);
-    gc_stays_before(barrier, cluster.member(2), client.cluster_id()).await?;
+    ensure!(client.update_gc_safe_point(barrier + MINUTE).await? == barrier, "the barrier is lost");
 
     flag_is_rejected(cluster.member(0), "has already been continued")?;
     (0..2).try_for_each(|old| cluster.member(old).start())?;
@@ -141,17 +122,9 @@ async fn a_rehearsal_reports_the_real_group_and_grants_no_barrier_that_it_cannot
     // The snapshot does not know this URL, but the real group does.
     start_at(copy.member(0), &taken, &real.member(late).peer_url())?;
     until(copy.member(0), "status --all", "SECOND_GROUP").await?;
-    until(copy.member(0), "status --all", "service cdc needs the data from").await?;
     let url = copy.member(0).client_url();
     ensure!(grants_barrier(&url, cluster_id, "cdc", now - 4 * MINUTE).await?);
     ensure!(!grants_barrier(&url, cluster_id, "br", now - 30 * MINUTE).await?);
-    let header = Some(RequestHeader { cluster_id, ..Default::default() });
-    let mut pd = PdClient::connect(url.clone()).await?;
-    for (asked, reached) in [(now, 0), (now - 40 * MINUTE, now - 40 * MINUTE)] {
-        let request = UpdateGcSafePointRequest { header: header.clone(), safe_point: asked };
-        ensure!(pd.update_gc_safe_point(request).await?.get_ref().new_safe_point == reached);
-    }
-    ensure!(grants_barrier(&url, cluster_id, "br", now - 30 * MINUTE).await?);
 
     until(real.member(leader), "status --all", "SECOND_GROUP").await?;
     // Members greet each other every 10 s.

@@ -108,7 +108,7 @@ pub fn unconfirmed(barrier: &GcBarrier) -> Check {
     let from =
         humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(barrier.ts >> LOGICAL_BITS));
     let summary = format!(
-        "service {} needs the data from {from} on, and PD cannot tell whether that was collected before its recovery",
+        "service {} needs the data from {from} on, which may have been collected before the recovery, so PD does not renew its barrier",
         barrier.id
     );
     single(Code::GcUnconfirmed, summary, GC_VARIABLES)

@@ -41,7 +41,9 @@ async fn safe_points(session: Session) -> HttpResult {
     barriers.sort_by_key(|barrier| barrier.ts);
     let smallest = barriers.iter().find(|barrier| !barrier.has_expired(leader.now_s));
     Ok(json::ok(&SafePointList {
-        min_service_gc_safe_point: smallest.map(|barrier| barrier.ts).filter(|ts| *ts > 0),
+        min_service_gc_safe_point: smallest
+            .map(|barrier| barrier.ts.max(state.recovery_floor))
+            .filter(|ts| *ts > 0),
         service_gc_safe_points: barriers.iter().map(|barrier| ServiceSafePoint::of(barrier, scope)).collect(),
         gc_safe_point: state.gc_safe_point,
     }))

@@ -14,6 +14,10 @@
 //!
 //! Clients up to v8.5 know barriers as service safe points, and the transaction safe point as the one of the
 //! service `GC_WORKER`.
+//!
+//! A group that began with outdated records does not know how far the lost group had collected. Until its GC
+//! safe point advances, its transaction safe point is therefore at least [`GcState::recovery_floor`]. The GC
+//! safe point is not raised, because stores would drop versions before the collector has resolved their locks.
 
 mod barrier;
 mod blocker;
@@ -267,7 +271,8 @@ impl SafePoints {
             let readable_from = state.advance(self.reachable(state, target.max(txn)), leader.now_s).new;
             let reached = state.reached(target.min(readable_from), leader.now_s);
             if reached <= gc {
-                return Ok((Vec::new(), gc));
+                // BR sends the target 0 to learn what may be gone, and merely logs a rejected barrier.
+                return Ok((Vec::new(), gc.max(state.recovery_floor)));
             }
             let mut ops = vec![scope.put_gc(leader.keys, reached)];
             if readable_from > txn {
@@ -295,7 +300,7 @@ impl SafePoints {
             }
         };
         self.change(alone, leader, checked, |state| {
-            let (ts, txn) = (barrier.ts, state.lowest_barrier(&barrier.id, leader.now_s));
+            let (ts, txn) = (barrier.ts, state.txn_safe_point);
             let barriers = match scope {
                 _ if ts >= txn => state.barriers_of(scope),
                 BarrierScope::One(_) => return Err(GcError::BarrierTooOld { ts, txn }),
@@ -468,7 +473,7 @@ pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<Blocker>, 
 
 /// The oldest barrier from before a recovery whose data may be gone, apart from those of single keyspaces.
 pub fn unconfirmed_barrier(kv: &Kv, keys: &Keys, now_s: i64) -> Option<GcBarrier> {
-    GcScope::Unified.read_safe_points(kv, keys).ok()?.recovery?;
+    GcScope::Unified.read_safe_points(kv, keys).ok().filter(|state| state.recovery_floor > 0)?;
     GcScope::Unified.read(kv, keys).ok()?.unconfirmed_barrier(now_s).cloned()
 }
 
@@ -507,23 +512,21 @@ impl GcState {
     /// How far the transaction safe point may move towards `target`, which is not behind it.
     fn advance(&self, target: u64, now_s: i64) -> TxnAdvance {
         let old = self.txn_safe_point;
-        // The lost group may have passed such a barrier long ago. If the safe point moved there, the collector
-        // would follow it and so end the doubt of the recovery.
-        if self.unconfirmed_barrier(now_s).is_some_and(|barrier| barrier.ts <= target) {
-            return TxnAdvance { old, new: old, blocker: self.blocker(now_s).filter(|_| old < target) };
-        }
         let blocker = self.blocker(now_s).filter(|blocker| blocker.ts() < target);
-        // A TiDB server or an earlier version may have set a barrier below the transaction safe point. Such a
-        // barrier stops the safe point, but does not move it back.
+        // A barrier from a TiDB server, an earlier version or a lost group may lie below the transaction safe
+        // point. Such a barrier stops the safe point, but does not move it back.
         let new = blocker.as_ref().map_or(target, Blocker::ts).max(old);
         TxnAdvance { old, new, blocker: blocker.filter(|_| new < target) }
     }
 
-    /// The timestamp of the oldest barrier that has not expired, or `u64::MAX`. The GC safe point stops there
-    /// even if the transaction safe point is ahead, because clients write that key without regard to
-    /// barriers.
-    fn oldest_barrier_ts(&self, now_s: i64) -> u64 {
-        self.live_barriers(now_s).map(|barrier| barrier.ts).min().unwrap_or(u64::MAX)
+    /// The GC safe point after a request for `target`. It stops at the oldest barrier even if the transaction
+    /// safe point is ahead, because clients write that key without regard to barriers.
+    fn reached(&self, target: u64, now_s: i64) -> u64 {
+        match self.live_barriers(now_s).map(|barrier| barrier.ts).filter(|ts| *ts < target).min() {
+            // A move to this barrier would end the floor, although the lost group may have gone further.
+            Some(barrier) if barrier < self.recovery_floor => self.gc_safe_point,
+            barrier => barrier.unwrap_or(target).max(self.gc_safe_point),
+        }
     }
 
     /// The transaction safe point, as clients up to v8.5 know it.
@@ -599,23 +602,6 @@ mod tests {
         let no_barriers = |state: &mut GcState| state.global_barriers.clear();
         assert_eq!(reached(900, no_barriers), (500, Some("tidb_min_start_ts_tidb".into())));
         assert_eq!(reached(900, |state| state.min_start_ts.clear()), (900, None));
-    }
-
-    #[test]
-    fn nothing_that_was_recovered_moves_a_safe_point() {
-        let recovery = Some(pd_kv::restore::Recovery { at_ms: 1, ..Default::default() });
-        let mut state = GcState { gc_safe_point: 50, recovery, is_txn_recovered: true, ..state() };
-        assert_eq!([300, 900].map(|target| state.advance(target, NOW_S).new), [100, 100]);
-        assert_eq!([100, 300].map(|target| state.reached(target, NOW_S)), [50, 50]);
-
-        state.barriers.clear();
-        state.global_barriers.clear();
-        assert_eq!(
-            state.reached(100, NOW_S),
-            50,
-            "the collector follows the recovered transaction safe point"
-        );
-        assert_eq!((state.advance(200, NOW_S).new, state.reached(200, NOW_S)), (200, 200));
     }
 
     #[test]

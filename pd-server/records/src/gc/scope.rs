@@ -47,10 +47,9 @@ pub struct GcState {
     pub global_barriers: Vec<GcBarrier>,
     /// TiDB servers with the start timestamps of their oldest transactions.
     pub min_start_ts: Vec<(String, u64)>,
-    /// Set after a recovery, until the GC safe point advances. The lost group's may have been higher.
-    pub(super) recovery: Option<Recovery>,
-    /// Whether the transaction safe point still dates from before that recovery.
-    pub(super) is_txn_recovered: bool,
+    /// The timestamp up to which a lost group may have collected garbage, or 0 if the GC safe point is known.
+    /// The transaction safe point is never below it.
+    pub recovery_floor: u64,
     /// The record of the transaction safe point. Other programs write it, too.
     pub(super) txn_record: Option<Bytes>,
 }
@@ -142,19 +141,18 @@ impl GcScope {
             None => 0,
         };
         let gc_safe_point = self.read_gc(kv, keys)?;
-        // A client can lower the record, but the versions below the GC safe point may already be gone.
-        let txn_safe_point = txn_safe_point.max(gc_safe_point);
-        let mut state = GcState { gc_safe_point, txn_safe_point, txn_record, ..GcState::default() };
+        let recovery_floor = self.read_recovery_floor(kv, keys)?;
+        // A client can lower the record, but the versions below the other two may already be gone.
+        let txn_safe_point = txn_safe_point.max(gc_safe_point).max(recovery_floor);
+        Ok(GcState { gc_safe_point, txn_safe_point, recovery_floor, txn_record, ..GcState::default() })
+    }
 
-        // A collector never chooses a lower safe point than before, so its next one ends the doubt.
-        if let Some((recovery, revision)) = Recovery::read(kv, keys)? {
-            let is_recovered =
-                |key: &Bytes| kv.get(key).map(|it| it.is_none_or(|it| it.mod_revision <= revision));
-            let gc_key = self.gc_key(keys);
-            state.recovery = is_recovered(&gc_key)?.then_some(recovery);
-            state.is_txn_recovered = state.recovery.is_some() && is_recovered(&txn_key)?;
-        }
-        Ok(state)
+    /// A collector never chooses a lower safe point than before, so the floor ends with its next one.
+    fn read_recovery_floor(self, kv: &Kv, keys: &Keys) -> Result<u64, GcError> {
+        let outdated = Recovery::read(kv, keys)?.filter(|(recovery, _)| !recovery.trusts_barriers);
+        let Some((recovery, revision)) = outdated else { return Ok(0) };
+        let has_advanced = kv.get(&self.gc_key(keys))?.is_some_and(|it| it.mod_revision > revision);
+        Ok(if has_advanced { 0 } else { recovery.at_ms.saturating_sub(GC_LIFE_TIME_MS) << LOGICAL_BITS })
     }
 
     pub fn read(self, kv: &Kv, keys: &Keys) -> Result<GcState, GcError> {
@@ -175,33 +173,9 @@ impl GcScope {
 }
 
 impl GcState {
-    /// The lowest timestamp at which this service may set a barrier. After a recovery, it may still renew its
-    /// own, because a rejection would end a changefeed for good.
-    pub(super) fn lowest_barrier(&self, service: &str, now_s: i64) -> u64 {
-        let floor = self.recovery.map_or(0, |recovery| {
-            let recent = recovery.at_ms.saturating_sub(GC_LIFE_TIME_MS) << LOGICAL_BITS;
-            let kept = self
-                .live_barriers(now_s)
-                .filter(|it| recovery.trusts_barriers || it.ts >= recent || it.id == service);
-            kept.map(|it| it.ts).fold(recovery.at_ms << LOGICAL_BITS, u64::min)
-        });
-        floor.max(self.txn_safe_point)
-    }
-
-    /// The GC safe point after a request for `target`. It does not advance to a barrier or a transaction
-    /// safe point that the lost group may have passed long ago, because that would end the doubt of a recovery.
-    pub(super) fn reached(&self, target: u64, now_s: i64) -> u64 {
-        let is_recovered = self.is_txn_recovered && target <= self.txn_safe_point;
-        if is_recovered || self.unconfirmed_barrier(now_s).is_some_and(|barrier| barrier.ts <= target) {
-            return self.gc_safe_point;
-        }
-        target.min(self.oldest_barrier_ts(now_s)).max(self.gc_safe_point)
-    }
-
-    /// The oldest barrier beyond which the lost group may have collected garbage.
+    /// The oldest barrier beyond which a lost group may have collected garbage.
     pub(super) fn unconfirmed_barrier(&self, now_s: i64) -> Option<&GcBarrier> {
-        let recovered = self.recovery?.at_ms << LOGICAL_BITS;
-        self.live_barriers(now_s).filter(|it| it.ts < recovered).min_by_key(|it| it.ts)
+        self.live_barriers(now_s).filter(|it| it.ts < self.recovery_floor).min_by_key(|it| it.ts)
     }
 
     pub(super) fn live_barriers(&self, now_s: i64) -> impl Iterator<Item = &GcBarrier> {

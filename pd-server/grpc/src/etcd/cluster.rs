@@ -1,5 +1,6 @@
 //! `etcdserverpb.Cluster`. Members also serve it at their peer URLs, so [`pd_member::ClusterService`] does
-//! the work.
+//! the work. Calls that change the group go to the leader. `MemberUpdate` only confirms URLs, and members use
+//! `MemberList` to find out who responds at a URL, so each member serves these two itself.
 
 use pd_front::Policy;
 use proto::etcdserverpb as wire;
@@ -9,12 +10,12 @@ use tonic::Request;
 
 use crate::dispatch::call::Call;
 use crate::dispatch::rpcs::{RpcResult, Rpcs};
-use crate::dispatch::words::{Admin, Always, Changes, Member, NamedLeader, Never, Normal, Read};
+use crate::dispatch::words::{Admin, Always, Changes, Leader, Member, NamedLeader, Never, Normal, Read};
 
 pub fn register(rpcs: &mut Rpcs) {
-    rpcs.unary(method::MemberAdd, Policy::new(Member, NamedLeader, Always, Normal), member_add);
+    rpcs.unary(method::MemberAdd, Policy::new(Member, Leader, Always, Normal), member_add);
     rpcs.unary(method::MemberList, Policy::new(Read, NamedLeader, Never, Normal), member_list);
-    rpcs.unary(method::MemberRemove, Policy::new(Admin, NamedLeader, Always, Normal), member_remove);
+    rpcs.unary(method::MemberRemove, Policy::new(Admin, Leader, Always, Normal), member_remove);
     rpcs.unary(method::MemberUpdate, Policy::new(Admin, NamedLeader, Changes, Normal), member_update);
 }
 

@@ -24,8 +24,8 @@ const STOP_MAX: Duration = Duration::from_millis(500);
 /// that know only this member learn the addresses of the others.
 const SERVE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
 
-/// The same if all others have joined later, because TiKV reads the members only every 10 min or after an
-/// error. Each store sends a heartbeat in this time, and neither tiup nor Kubernetes kills a process so soon.
+/// The same if all others have joined later, because a store without a timestamp stream may not have learned
+/// of them. Each store sends a heartbeat in this time, and neither tiup nor Kubernetes kills a process so soon.
 const SERVE_AS_LAST_KNOWN: Duration = Duration::from_secs(15);
 
 /// This member can no longer take part in its group. The reason is a refusal or lost entries, not a confirmed

@@ -28,6 +28,7 @@ use tokio::sync::{Mutex, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use tracing::{error, info, warn};
 
+use crate::member_changes::MemberChanges;
 use crate::metrics::Metrics;
 use crate::recovery::dr_auto_sync::DrLeader;
 use crate::rules::standby::{RuleRecords, RuleStandby};
@@ -98,6 +99,7 @@ pub struct TermState {
     expected_cluster_id: AtomicU64,
     /// Set if `over` was cancelled on purpose, by [`LeaderSession::restart`].
     restarts: AtomicBool,
+    member_changes: MemberChanges,
     over: CancellationToken,
 }
 
@@ -171,6 +173,10 @@ impl LeaderSession {
         );
         let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), etcd.clone(), groups);
         tokio::spawn(over.clone().run_until_cancelled_owned(resource_groups.save_consumption()));
+        let member_changes = MemberChanges::default();
+        tokio::spawn(
+            over.clone().run_until_cancelled_owned(member_changes.clone().follow(pd.members.clone())),
+        );
         failed.disarm();
         let state = Arc::new(TermState {
             term,
@@ -187,6 +193,7 @@ impl LeaderSession {
             begun: Instant::now(),
             expected_cluster_id: AtomicU64::new(0),
             restarts: AtomicBool::new(false),
+            member_changes,
             over,
         });
         Ok(Self { writer, etcd, resource_groups, state })
@@ -261,6 +268,11 @@ impl LeaderSession {
     /// their token often, and would compete for the lock of a shared one.
     pub fn over(&self) -> CancellationToken {
         self.over.child_token()
+    }
+
+    /// Cancelled when clients should read the members again, because one has joined, left or moved.
+    pub fn members_changed(&self) -> CancellationToken {
+        self.member_changes.next()
     }
 
     /// Resolves when the leader term is over.

@@ -8,6 +8,7 @@ mod bootstrap;
 mod cluster;
 pub mod leader_changes;
 mod leader_session;
+mod member_changes;
 pub mod metrics;
 pub mod operators;
 mod owner;

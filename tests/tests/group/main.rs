@@ -10,6 +10,7 @@ mod deployment_tools;
 mod encryption;
 mod full_disk;
 mod gc_after_recovery;
+mod member_changes;
 mod member_starts;
 mod members;
 mod old_format;

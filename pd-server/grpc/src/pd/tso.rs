@@ -55,7 +55,7 @@ impl TsoMessages for PdMessages {
     }
 }
 
-/// Serves one stream until the client closes it or this member loses leadership.
+/// Serves one stream until the client closes it, this member loses leadership, or the members change.
 pub async fn serve<M: TsoMessages>(
     call: Call,
     request: Request<Streaming<M::Request>>,
@@ -69,12 +69,20 @@ fn responses<M: TsoMessages>(
     host: Arc<Caller>,
     mut requests: Streaming<M::Request>,
 ) -> BoxStream<M::Response> {
-    let over = session.over();
-    let mut over = Box::pin(async move { over.cancelled().await });
+    let (over, members_changed) = (session.over(), session.members_changed());
+    let mut end = Box::pin(async move {
+        tokio::select! {
+            biased;
+            // Leadership is lost, or the whole member is stopping.
+            () = over.cancelled() => header::not_leader(),
+            // TiKV and TiDB read the members as soon as this stream ends, whereas an idle TiKV takes minutes to
+            // miss its heartbeat stream. After "not leader", TiDB would pause its timestamps for that call.
+            () = members_changed.cancelled() => Status::unavailable("the PD members have changed: read them, and open a new stream"),
+        }
+    });
     let requests = stream::poll_fn(move |context| match requests.poll_next_unpin(context) {
         Poll::Ready(request) => Poll::Ready(request),
-        // Leadership is lost, or the whole member is stopping.
-        Poll::Pending => over.as_mut().poll(context).map(|()| Some(Err(header::not_leader()))),
+        Poll::Pending => end.as_mut().poll(context).map(|status| Some(Err(status))),
     });
     let state = TsoStream::<_, M> {
         requests: PollOnWake::new(requests),

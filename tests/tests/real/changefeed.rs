@@ -20,10 +20,15 @@ impl Changefeed {
 
     /// Adds this number of TiCDC servers to the tools of the cluster, and creates the changefeed.
     pub async fn start(scenario: &mut Scenario, captures: usize) -> Result<Changefeed> {
+        Self::start_with(scenario, captures, "server").await
+    }
+
+    /// `command` starts each server, and may have flags.
+    pub async fn start_with(scenario: &mut Scenario, captures: usize, command: &str) -> Result<Changefeed> {
         let pd = scenario.group.endpoints().join(",");
         let ports = (0..captures).map(|_| ports::free()).collect::<Result<Vec<_>>>()?;
         for port in &ports {
-            let line = format!("server --pd {pd} --addr 127.0.0.1:{port} --data-dir data");
+            let line = format!("{command} --pd {pd} --addr 127.0.0.1:{port} --data-dir data");
             let mut capture = scenario.tool(Program::Cdc, &format!("cdc-{port}"), &line)?;
             capture.start()?;
             scenario.tools.push(capture);

@@ -54,6 +54,14 @@ async fn a_changefeed_of_the_new_architecture_continues_after_a_long_recovery() 
     scenario.sql().run("SET GLOBAL tidb_gc_enable = OFF").await?;
     let feed = Changefeed::start_with(&mut scenario, 1, "server --newarch").await?;
     feed.catch_up(&scenario).await?;
+    // TiCDC removes the barrier of the creation immediately, and sets its lasting one only after a minute.
+    scenario
+        .until("the changefeed's barrier", async || {
+            let barriers = scenario.pd.run("service-gc-safepoint").await?;
+            ensure!(barriers.contains("ticdc-default") && !barriers.contains("creating"), "{barriers}");
+            Ok(())
+        })
+        .await?;
     // TiCDC exits when it has lost its session.
     scenario.tools[0].kill()?;
     let stopped = scenario.sql().timestamp().await?;

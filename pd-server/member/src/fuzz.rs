@@ -1,6 +1,6 @@
 //! Fuzz target for the handshake between members.
 
-use crate::membership::identity::MemberIdentity;
+use crate::directory::identity::MemberIdentity;
 
 /// A handshake message that can be decoded must survive encoding and decoding.
 fn handshake(data: &[u8]) {

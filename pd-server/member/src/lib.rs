@@ -3,33 +3,53 @@
 //!
 //! This crate serves only the peer port. It does not know the client port, the stores or the running planner.
 
+// Each module uses only those above it in this list. Tests check that.
+mod waiting;
+
+mod listen;
+
+mod directory;
+
+mod start_error;
+
+pub mod leadership;
+
+mod membership;
+
 pub mod availability;
+
+pub mod region_sync;
+
+mod other_group;
+
+pub mod migration;
+
+mod startup;
+
+mod leader_term;
+
+pub mod pd;
+
 pub mod backup;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
-pub mod leadership;
-mod listen;
-mod membership;
-pub mod migration;
-pub mod pd;
-pub mod region_sync;
-mod startup;
+pub mod hand_back;
 
+pub use directory::discovery::MemberRefused;
+pub use directory::member_directory::MemberDirectory;
+pub use directory::members::Members;
+pub use directory::membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
+pub use directory::ping::responds;
+pub use directory::stray_tikv_pd::watch_program;
+pub use directory::wrong_url::WrongUrl;
 pub use listen::bind;
 pub use membership::change_error::MemberChangeError;
 pub use membership::changes::Membership;
-pub use membership::discovery::MemberRefused;
-pub use membership::member_directory::MemberDirectory;
-pub use membership::members::Members;
-pub use membership::membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
-pub use membership::ping::responds;
 pub use membership::service::ClusterService;
-pub use membership::url_check::WrongUrl;
 pub use pd_kv::data_dir::{DataDirError, MemberId};
 use serde::Serialize;
-pub use startup::joining::OtherClusters;
-pub use startup::start_error::StartError;
-pub use startup::waiting::Waiting;
+pub use start_error::{OtherClusters, StartError};
+pub use waiting::Waiting;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {

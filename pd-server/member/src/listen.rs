@@ -18,7 +18,6 @@ use pd_limits::connection::{Accepting, LogThrottle, MinReadRate};
 use pd_limits::{HEADER_WITHIN, MEMBER_CONNECTIONS_MAX, OPENING_CONNECTIONS_MAX};
 use pd_records::access::Rules;
 use pd_records::config::ServerUrl;
-use proto::memberpb::availability_server::AvailabilityServer;
 use raft_core::net::{self, Handshake};
 use tls::{Stream, Tls};
 use tokio::net::{TcpListener, TcpStream};
@@ -27,8 +26,6 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 use tonic::service::Routes;
 use tracing::{debug, info, warn};
-
-use crate::membership::service::ClusterService;
 
 /// After this time without data the server pings the other member, and closes the connection if no response
 /// comes within the same time. A stopped process or a broken network would otherwise go unnoticed.
@@ -70,7 +67,7 @@ async fn bind_beside(url: &ServerUrl, own: &[SocketAddr], kind: &str) -> io::Res
 
 /// The services at the peer URLs.
 #[derive(Clone)]
-pub(super) struct Services {
+pub(crate) struct Services {
     grpc: Routes,
     /// Members speak HTTP/2, so this is for requests of a tikv/pd.
     http1: Arc<Http1Handler>,
@@ -98,7 +95,7 @@ impl PeerListeners {
         Ok(Self { listeners: bind(&urls, "peer").await? })
     }
 
-    /// Serves Raft, `cluster` and `others` on this runtime, which must be the one that has bound the URLs.
+    /// Serves Raft and `others` on this runtime, which must be the one that has bound the URLs.
     /// The handshake says how connections are protected, and the rules say which certificates members have.
     /// Dropping the returned tasks closes all connections, including those with endless streams.
     pub fn serve(
@@ -107,13 +104,10 @@ impl PeerListeners {
         raft: &raft_core::Handle,
         handshake: &Arc<dyn Handshake>,
         rules: Option<&Arc<Rules>>,
-        cluster: ClusterService,
         (others, http1): (Routes, Arc<Http1Handler>),
     ) -> JoinSet<()> {
         let service = net::service(Arc::new(raft.clone()), Arc::clone(handshake));
-        let routes = others.add_service(service).add_service(cluster.clone().reads_server());
-        let routes = routes.add_service(AvailabilityServer::new(cluster.clone()));
-        let routes = Services { grpc: routes.add_service(cluster.server()).prepare(), http1 };
+        let routes = Services { grpc: others.add_service(service).prepare(), http1 };
         let mut accepting = JoinSet::new();
         for (url, listener) in self.listeners {
             info!(%url, "serving members");
@@ -128,7 +122,7 @@ type Opened = (Stream, Instant);
 
 /// Accepts connections until the task is dropped. Connections that are not authenticated yet have their own
 /// limit, so they cannot keep members out. At that limit, the oldest of them is closed.
-pub(super) async fn accept(listener: TcpListener, tls: Tls, rules: Option<Arc<Rules>>, routes: Services) {
+pub(crate) async fn accept(listener: TcpListener, tls: Tls, rules: Option<Arc<Rules>>, routes: Services) {
     let mut accepting = Accepting::default();
     let mut opening = JoinSet::<Option<Opened>>::new();
     // Connections that are not authenticated yet, the oldest first.

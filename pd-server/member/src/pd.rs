@@ -31,17 +31,19 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tracing::{debug, info, warn};
 
+use crate::availability::{Availability, AvailabilityService};
+use crate::directory::discovery::keep_up;
+use crate::directory::raft_directory::RaftDirectory;
+use crate::leader_term::LeaderTerms;
 use crate::leadership::{Leadership, lease_holds};
 use crate::listen::PeerListeners;
-use crate::membership::discovery::keep_up;
-use crate::membership::other_group::{check_restore, note_rehearsal};
-use crate::membership::raft_directory::RaftDirectory;
 use crate::migration::fence::{self, Taker};
 use crate::migration::in_place::{self, Replaced};
 use crate::migration::inheritance::{Inheritance, Origin};
 use crate::migration::old_files::OldFilesService;
 use crate::migration::shadow::Shadow;
 use crate::migration::{Migration, encryption, keep_out};
+use crate::other_group::{check_restore, note_rehearsal};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
 use crate::startup::clock_check::Facts;
 use crate::startup::joining::look_before_joining;
@@ -55,6 +57,7 @@ pub struct Pd {
     pub limits: Arc<Limits>,
     pub members: Members,
     pub membership: Membership,
+    pub availability: Arc<Availability>,
     /// Serves requests of other members. Peer URLs and client URLs both serve it.
     pub cluster_service: ClusterService,
     pub kv: Kv,
@@ -134,8 +137,8 @@ impl Pd {
 
     async fn assemble(mut config: Config, clock: WallClock, waiting: &Waiting) -> Result<Self, StartError> {
         let replaced = in_place::prepare(&mut config, waiting).await?;
-        let pd = Self::assemble_parts(config, replaced.as_ref(), clock, waiting).await?;
-        pd.migration.wait_for_cluster(&pd.leadership, waiting).await?;
+        let (pd, origin) = Self::assemble_parts(config, replaced.as_ref(), clock, waiting).await?;
+        pd.migration.wait_for_cluster(&origin, waiting).await?;
         Ok(pd)
     }
 
@@ -144,7 +147,7 @@ impl Pd {
         replaced: Option<&Replaced>,
         clock: WallClock,
         waiting: &Waiting,
-    ) -> Result<Self, StartError> {
+    ) -> Result<(Self, Origin), StartError> {
         if !config.join.is_empty() && DataDir::is_new(&config.data_dir) {
             look_before_joining(&config.tls, &config.join, waiting).await?;
         }
@@ -186,7 +189,12 @@ impl Pd {
         let regions_service = RegionsService::default();
         let files = replaced.map(|replaced| Arc::clone(&replaced.files));
         let old_files = OldFilesService { files: files.clone(), view: view.clone() };
-        let routes = Routes::new(regions_service.clone().server()).add_service(old_files.server());
+        let availability_service = AvailabilityService::default();
+        let routes = Routes::new(regions_service.clone().server())
+            .add_service(old_files.server())
+            .add_service(cluster_service.clone().server())
+            .add_service(cluster_service.clone().reads_server())
+            .add_service(availability_service.clone().server());
         let known_state = view.clone();
         let known_members = members.clone();
         let listening = listeners.serve(
@@ -194,7 +202,6 @@ impl Pd {
             &raft,
             &handshake,
             config.rules.as_ref(),
-            cluster_service.clone(),
             (routes, Arc::new(move |request| keep_out::respond(request, &known_state, &known_members))),
         );
 
@@ -235,18 +242,13 @@ impl Pd {
             Box::new(move |term, now| lease_holds(&timestamps, Term(term), now)),
         )?;
 
-        let leadership = Leadership::new(
-            raft.clone(),
-            status,
-            lease,
-            kv.announced(),
-            members.clone(),
-            origin,
-            config.first_controller(),
-        );
+        let leadership = Leadership::new(raft.clone(), status, lease, kv.announced(), members.clone());
         let membership = Membership::new(kv.clone(), leadership.clone(), members.clone());
         let migration = Migration::new(kv.clone(), members.clone(), files);
 
+        let availability = Availability::new(membership.clone());
+
+        availability_service.open(&availability);
         cluster_service.open(membership.clone());
         let cluster_id = {
             let kv = kv.clone();
@@ -260,28 +262,35 @@ impl Pd {
         let first_steps =
             note_catch_up(membership.clone(), replicated_config.clone(), Arc::clone(&caught_up));
         tasks.spawn(until(stop.clone(), first_steps));
-        tasks.spawn(leadership.clone().follow(
-            membership.clone(),
-            Arc::clone(&migration),
-            kv.clone(),
-            tso.clone(),
-            Arc::clone(&clock),
-            stop.clone(),
-        ));
+        let terms = LeaderTerms {
+            kv: kv.clone(),
+            members: members.clone(),
+            leadership: leadership.clone(),
+            membership: membership.clone(),
+            availability: Arc::clone(&availability),
+            migration: Arc::clone(&migration),
+            tso: tso.clone(),
+            clock: Arc::clone(&clock),
+            origin: origin.clone(),
+            first_controller: config.first_controller().map(Into::into),
+            past: Mutex::default(),
+        };
+        tasks.spawn(Arc::new(terms).follow(stop.clone()));
         let copy_regions =
             region_sync::follow(Arc::clone(&regions), leadership.clone(), Arc::clone(&directory), cluster_id);
         tasks.spawn(until(stop.clone(), copy_regions));
-        tasks.spawn(until(stop.clone(), membership.clone().report_seekers()));
+        tasks.spawn(until(stop.clone(), Arc::clone(&availability).report_seekers()));
         tasks.spawn(until(stop.clone(), Arc::clone(&migration).follow(leadership.clone())));
         tasks.spawn(until(stop.clone(), follow_members(directory, raft.clone())));
 
-        Ok(Self {
+        let pd = Self {
             ids: Ids::new(kv.clone()),
             safe_points: SafePoints::new(kv.clone()),
             config: Arc::new(config),
             limits: Limits::new(),
             members,
             membership,
+            availability,
             cluster_service,
             kv,
             replicated_config,
@@ -303,7 +312,8 @@ impl Pd {
                 runtime,
                 regions: regions_thread,
             })),
-        })
+        };
+        Ok((pd, origin))
     }
 
     /// The cluster ID. 0 until the first leader has chosen it and this member has applied it.

@@ -64,14 +64,55 @@ fn crates_depend_only_on_lower_layers_and_share_the_lints() -> Result<()> {
 }
 
 #[test]
-fn the_planner_links_no_crate_with_side_effects() -> Result<()> {
-    let tree = cargo("tree -p scheduler -e normal --prefix none --format {p}")?;
-    let used: Vec<&str> = tree.lines().filter_map(|line| line.split_whitespace().next()).collect();
-    ensure!(used.contains(&"scheduler"), "unexpected output of `cargo tree`:\n{tree}");
-    for name in NOT_IN_THE_PLANNER.split(' ') {
-        ensure!(!used.contains(&name), "scheduler links {name}:\n{tree}");
+fn the_planner_and_the_decisions_link_no_crate_with_side_effects() -> Result<()> {
+    for pure in ["scheduler", "pd-decisions"] {
+        let tree = cargo(&format!("tree -p {pure} -e normal --prefix none --format {{p}}"))?;
+        let used: Vec<&str> = tree.lines().filter_map(|line| line.split_whitespace().next()).collect();
+        ensure!(used.contains(&pure), "unexpected output of `cargo tree`:\n{tree}");
+        for name in NOT_IN_THE_PLANNER.split(' ') {
+            ensure!(!used.contains(&name), "{pure} links {name}:\n{tree}");
+        }
     }
     Ok(())
+}
+
+/// `lib.rs` declares the modules from the lowest to the highest.
+#[test]
+fn the_modules_of_a_member_use_only_lower_ones() -> Result<()> {
+    let source = root().join("pd-server/member/src");
+    let lib = std::fs::read_to_string(source.join("lib.rs"))?;
+    let declared = lib.lines().filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod "));
+    let modules: Vec<&str> = declared.map(|name| name.trim_end_matches(';')).collect();
+    let exports: Vec<Vec<&str>> =
+        lib.lines().filter_map(|line| line.strip_prefix("pub use ")).map(words).collect();
+    let level = |name: &str| {
+        let exporter = exports.iter().find(|export| export.contains(&name)).map(|export| export[0]);
+        modules.iter().position(|module| *module == name || Some(*module) == exporter)
+    };
+
+    let (mut paths, mut uses) = (vec![source.clone()], 0);
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(std::fs::read_dir(&path)?.flatten().map(|entry| entry.path()));
+            continue;
+        }
+        let relative = path.strip_prefix(&source)?.to_string_lossy().into_owned();
+        let Some(own) = level(words(&relative)[0]).filter(|_| relative.ends_with(".rs")) else { continue };
+        let text = std::fs::read_to_string(&path)?;
+        for used in text.split("use crate::").skip(1).filter_map(|rest| rest.split(';').next()) {
+            let count = if used.starts_with('{') { usize::MAX } else { 1 };
+            for name in words(used).into_iter().take(count) {
+                ensure!(level(name) <= Some(own), "{relative} must not use {name}");
+                uses += 1;
+            }
+        }
+    }
+    ensure!(uses > modules.len(), "found only {uses} uses");
+    Ok(())
+}
+
+fn words(text: &str) -> Vec<&str> {
+    text.split(|it: char| !it.is_alphanumeric() && it != '_').filter(|word| !word.is_empty()).collect()
 }
 
 #[test]

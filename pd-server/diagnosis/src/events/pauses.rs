@@ -20,7 +20,7 @@ pub(super) async fn since(pd: &Pd, known_until: BootTime, recent: &mut Pauses) -
     let (longest, last) = (pauses.iter().max_by_key(|pause| pause.length)?, pauses.last()?);
     // A leader that was frozen may not know yet that another one has served meanwhile.
     pd.leadership.check().ok()?;
-    let cause = pd.membership.cause_of_pause(*longest).await.text;
+    let cause = pd.availability.cause_of_pause(*longest).await.text;
     let since_ms = |pause: &Delay| now_ms().saturating_sub(millis(BootTime::now().since(pause.began)));
     pauses.iter().for_each(|pause| recent.add(since_ms(pause), millis(pause.length), &cause));
     let total = seconds(pauses.iter().map(|pause| millis(pause.length)).sum());

@@ -166,7 +166,7 @@ impl Recorder {
         };
         let cause = match position.leader.is_empty() {
             true => None,
-            false => self.monitor.pd.membership.cause_of_election(self.session.term).await,
+            false => self.monitor.pd.availability.cause_of_election(self.session.term).await,
         };
 
         let gap = self.gap_before(term, cause.as_ref().and_then(|cause| cause.deposed_at_ms));

@@ -82,7 +82,7 @@ impl Call {
     /// The record of the client's host, which shows whether it reaches this member.
     pub fn host(&self) -> Arc<Caller> {
         let host = self.connection().remote.ip();
-        Arc::clone(ConnectionState::of(self).host.get_or_init(|| self.pd().membership.caller(host)))
+        Arc::clone(ConnectionState::of(self).host.get_or_init(|| self.pd().availability.caller(host)))
     }
 
     pub fn memory(&self) -> ResponseMemory<'_> {

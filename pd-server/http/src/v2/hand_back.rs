@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dashboard::response;
 use pd_front::Need::{Admin, Read};
 use pd_front::Responder::{Leader, Local};
-use pd_member::migration::hand_back::{self, RetireError};
+use pd_member::hand_back::{self, RetireError};
 use pd_member::pd::Pd;
 use pd_records::config::ServerUrl;
 

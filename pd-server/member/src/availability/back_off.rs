@@ -1,6 +1,7 @@
 //! The transfers that a leader begins by itself. Each attempt holds back writes, so the pause after a failure
 //! doubles.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::memberpb::TransferMotive;
@@ -8,8 +9,9 @@ use raft_core::Timing;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::Availability;
+use crate::MemberId;
 use crate::leadership::TransferError;
-use crate::{MemberId, Membership};
 
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(320);
@@ -48,22 +50,16 @@ impl BackOff {
     }
 }
 
-impl Membership {
+impl Availability {
     /// Tries a transfer unless the same one has just failed, and logs its cause. Returns whether it has
     /// succeeded.
     pub(crate) async fn transfer_for(
-        &self,
+        self: &Arc<Self>,
         motive: TransferMotive,
         to: Option<MemberId>,
         cause: &str,
     ) -> bool {
-        if self
-            .availability
-            .back_offs
-            .lock()
-            .get_mut(&(motive, to))
-            .is_some_and(|it| !it.allows(Instant::now()))
-        {
+        if self.back_offs.lock().get_mut(&(motive, to)).is_some_and(|it| !it.allows(Instant::now())) {
             return false;
         }
         let name = to.and_then(|to| self.members.get(to)).map(|member| member.name);
@@ -71,10 +67,10 @@ impl Membership {
         self.leadership.set_motive(motive);
 
         // The caller is dropped when this member steps down, which it may also do in a transfer that fails.
-        let membership = self.clone();
+        let membership = Arc::clone(self);
         let attempt = tokio::spawn(async move {
-            let result = membership.transfer(to).await;
-            let mut back_offs = membership.availability.back_offs.lock();
+            let result = membership.membership.transfer(to).await;
+            let mut back_offs = membership.back_offs.lock();
             let earlier = back_offs.remove(&(motive, to));
             if let Err(TransferError::NotTaken(reason)) = &result {
                 warn!(to = name, reason, "leadership was not transferred; trying again later");
@@ -95,7 +91,7 @@ impl Membership {
             return Some(FailedTransfers { count, reason, pause });
         }
 
-        let back_offs = self.availability.back_offs.lock();
+        let back_offs = self.back_offs.lock();
         back_offs.values().find(|it| it.wanted_at.elapsed() < WANTED_WITHIN).map(|it| it.failed.clone())
     }
 }

@@ -15,11 +15,12 @@ use raft_core::BootTime;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
+use super::Availability;
 use super::Caller;
 use super::callers::SILENCE_S;
+use crate::MemberId;
+use crate::directory::calls::channel;
 use crate::membership::policy;
-use crate::membership::service::channel;
-use crate::{MemberId, Membership};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A follower that has not repeated its report for this long has no seekers any more.
@@ -65,10 +66,10 @@ impl Seekers {
     }
 }
 
-impl Membership {
+impl Availability {
     /// The record in which a connection from this host notes its calls.
     pub fn caller(&self, host: IpAddr) -> Arc<Caller> {
-        self.availability.callers.of(host, BootTime::now())
+        self.callers.of(host, BootTime::now())
     }
 
     /// The evidence that most clients cannot reach this member. Meaningful only while it leads.
@@ -78,17 +79,17 @@ impl Membership {
     }
 
     fn better_leaders(&self) -> Vec<(MemberId, Vec<IpAddr>)> {
-        let served = self.availability.callers.active(BootTime::now());
-        self.availability.seekers.lock().better_leaders(&served, Instant::now())
+        let served = self.callers.active(BootTime::now());
+        self.seekers.lock().better_leaders(&served, Instant::now())
     }
 
     /// A duty of the leader. Runs until it is dropped.
-    pub(crate) async fn follow_clients(&self) {
-        let seekers = &self.availability.seekers;
+    pub(crate) async fn follow_clients(self: &Arc<Self>) {
+        let seekers = &self.seekers;
         seekers.lock().judges_from = Some(Instant::now() + Duration::from_secs(SILENCE_S));
         loop {
             sleep(REPORT_INTERVAL).await;
-            let has_clients = !self.availability.callers.active(BootTime::now()).is_empty();
+            let has_clients = !self.callers.active(BootTime::now()).is_empty();
             let rests = has_clients && seekers.lock().rests_until.is_some_and(|until| Instant::now() < until);
             let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());
             let is_fit = |id: MemberId| {
@@ -110,10 +111,10 @@ impl Membership {
     }
 
     /// Tells the leader about the hosts that keep looking for it here. Runs until it is dropped.
-    pub(crate) async fn report_seekers(self) {
+    pub(crate) async fn report_seekers(self: Arc<Self>) {
         loop {
             sleep(REPORT_INTERVAL).await;
-            let hosts = self.availability.callers.seeking(BootTime::now());
+            let hosts = self.callers.seeking(BootTime::now());
             let own = self.members.own().id;
             let leader =
                 self.leadership.state().leader.filter(|leader| leader.id != own && !hosts.is_empty());

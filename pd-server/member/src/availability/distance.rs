@@ -1,5 +1,6 @@
 //! Moves leadership away from a member with a sick link, to which the others would otherwise adapt.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -7,10 +8,11 @@ use pd_kv::term::Term;
 use proto::memberpb::TransferMotive;
 use tokio::time::sleep;
 
+use super::Availability;
 use super::cause::{Finding, millis};
 use super::probation;
+use crate::MemberId;
 use crate::membership::policy;
-use crate::{MemberId, Membership};
 
 /// Healthy links between continents are faster, so a leader that the operator has placed far away stays.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
@@ -19,9 +21,9 @@ const CLOSER: u64 = 4;
 /// The link must be slow at two looks in a row.
 const LOOK_INTERVAL: Duration = Duration::from_secs(3);
 
-impl Membership {
+impl Availability {
     /// A duty of the leader. Runs until it is dropped.
-    pub(crate) async fn leave_slow_link(&self, term: Term) {
+    pub(crate) async fn leave_slow_link(self: &Arc<Self>, term: Term) {
         // The central members may be those that clients have just been unable to reach.
         if self.cause_of_election(term).await.and_then(|cause| cause.probation) == Some(probation::LONGEST) {
             sleep(probation::LONGEST).await;

@@ -13,19 +13,20 @@ use raft_core::{BootTime, Delay, DelayKind};
 use tokio::time::timeout;
 use tonic::Code;
 
+use super::Availability;
 use super::cause::{Cause, Finding, Witness, millis};
-use crate::membership::service::distant_channel;
-use crate::{Member, MemberId, Membership};
+use crate::directory::calls::distant_channel;
+use crate::{Member, MemberId};
 
 /// How long a member gets to respond on a fast network.
 const ASK_MAX: Duration = Duration::from_millis(400);
 /// A delay that ended this long before a leader was missed may still be the cause.
 const LEAD_TIME: Duration = Duration::from_millis(500);
 
-impl Membership {
+impl Availability {
     /// Why this member was elected in `term`. Resolves a moment after it has begun to serve.
     pub async fn cause_of_election(&self, term: Term) -> Option<Cause> {
-        let mut election = self.availability.election.subscribe();
+        let mut election = self.election.subscribe();
         let known =
             election.wait_for(|known| known.as_ref().is_some_and(|(of, _)| *of >= term)).await.ok()?;
         known.clone().filter(|(of, _)| *of == term).map(|(_, cause)| cause)
@@ -49,7 +50,7 @@ impl Membership {
             None => Cause::planned(format!("the process of {} had exited and started again", own.name)),
             Some((former, heard)) => self.cause_of_loss(former, heard, term).await,
         };
-        self.availability.election.send_replace(Some((term, cause)));
+        self.election.send_replace(Some((term, cause)));
     }
 
     async fn cause_of_loss(&self, former: MemberId, heard: BootTime, term: Term) -> Cause {
@@ -131,7 +132,7 @@ impl Membership {
             frozen_ms: longest(DelayKind::Process).unwrap_or(0),
             dns_ms: self.members.dns_outage().map_or(0, millis),
             disk_full: self.members.directory().space().is_full(),
-            has_restarted: self.availability.started.elapsed() < window,
+            has_restarted: self.started.elapsed() < window,
             motive: self.leadership.motive_within(window).into(),
         }
     }

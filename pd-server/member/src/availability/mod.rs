@@ -17,6 +17,8 @@ mod probation;
 mod service;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use pd_kv::term::Term;
@@ -28,9 +30,16 @@ pub use self::back_off::FailedTransfers;
 pub use self::callers::Caller;
 pub use self::cause::{Cause, millis, seconds};
 pub use self::cut_off::CutOff;
+pub(crate) use self::service::AvailabilityService;
+use crate::leadership::Leadership;
+use crate::membership::policy;
+use crate::{Members, Membership};
 
 /// What a member remembers across terms.
-pub(crate) struct Availability {
+pub struct Availability {
+    membership: Membership,
+    members: Members,
+    leadership: Leadership,
     started: Instant,
     callers: callers::Callers,
     seekers: Mutex<cut_off::Seekers>,
@@ -39,14 +48,47 @@ pub(crate) struct Availability {
     election: watch::Sender<Option<(Term, Cause)>>,
 }
 
-impl Default for Availability {
-    fn default() -> Self {
-        Self {
+impl Availability {
+    pub(crate) fn new(membership: Membership) -> Arc<Self> {
+        Arc::new(Self {
+            members: membership.members().clone(),
+            leadership: membership.leadership().clone(),
+            membership,
             started: Instant::now(),
             callers: callers::Callers::default(),
             seekers: Mutex::default(),
             back_offs: Mutex::default(),
             election: watch::Sender::default(),
+        })
+    }
+
+    /// A duty of the leader. Runs until it is dropped.
+    pub(crate) async fn lead(self: &Arc<Self>, term: Term) {
+        let wrong_url = async {
+            loop {
+                tokio::time::sleep(Duration::from_millis(200)).await;
+                self.leave_wrong_url().await;
+            }
+        };
+        let (explained, clients) = (self.explain_election(term), self.follow_clients());
+        tokio::join!(explained, clients, self.follow_priorities(term), self.leave_slow_link(term), wrong_url);
+    }
+
+    /// Transfers leadership if clients cannot reach this member but can reach another one that is able to
+    /// lead.
+    async fn leave_wrong_url(self: &Arc<Self>) {
+        let Some(url) = self.members.wrong_url(self.members.own().id) else { return };
+        let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());
+        if policy::able_to_lead(&status, &unfit).next().is_some() {
+            self.transfer_for(TransferMotive::WrongUrl, None, &format!("this member {url}")).await;
         }
+    }
+
+    fn kv(&self) -> &pd_kv::state::Kv {
+        self.membership.kv()
+    }
+
+    fn status(&self) -> raft_core::GroupStatus {
+        self.membership.status()
     }
 }

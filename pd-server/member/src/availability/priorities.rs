@@ -1,6 +1,7 @@
 //! Moves leadership to the healthy member with the highest priority.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pd_kv::keys::Keys;
@@ -9,9 +10,10 @@ use pd_kv::wall_clock::now_ms;
 use proto::memberpb::TransferMotive;
 use tokio::time::{Instant, sleep};
 
+use super::Availability;
 use super::probation::Probations;
+use crate::MemberId;
 use crate::membership::policy;
-use crate::{MemberId, Membership};
 
 /// The name of the record with the [`Probations`].
 const RECORD: &str = "probations";
@@ -27,9 +29,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// a busy machine.
 const CONTACT_GAP_MS_MAX: u64 = 500;
 
-impl Membership {
+impl Availability {
     /// A duty of the leader. Runs until it is dropped.
-    pub(crate) async fn follow_priorities(&self, term: Term) {
+    pub(crate) async fn follow_priorities(self: &Arc<Self>, term: Term) {
         let yields_from = Instant::now() + PRIORITY_AFTER;
         let cause = self.cause_of_election(term).await;
         let key = Keys::new(self.kv().cluster_id().unwrap_or(0)).health(RECORD);

@@ -5,36 +5,27 @@
 //! - A timestamp bound of its term is applied, so it may allocate timestamps.
 
 mod confirmed;
-mod leader_term;
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
-use pd_kv::state::{Announced, Kv, Phase, Revision};
+use pd_kv::state::Announced;
 use pd_kv::term::Term;
-use pd_records::tso::{TsoHandle, TsoState, WallClock};
 use proto::memberpb::TransferMotive;
 use raft_core::{BootTime, GroupStatus, Lease, ProposeError, Role, Timing};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
-use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 pub use self::confirmed::Confirmed;
 pub(crate) use self::confirmed::lease_holds;
-use self::leader_term::LeaderTerm;
-use crate::migration::Migration;
-use crate::migration::inheritance::Origin;
-use crate::{Member, MemberId, Members, Membership};
+use crate::{Member, MemberId, Members};
 
 /// Longest time for which a call that needs a leader waits while this member leads and is not ready (rule
 /// 10). Stock clients have few retries, and a new leader is ready within one round trip.
@@ -74,7 +65,7 @@ pub struct LeadershipState {
     /// checked.
     pub ready: bool,
     /// This member gives out no more timestamps after a hand-back. It follows a moment after
-    /// [`Phase::HandedBack`].
+    /// [`pd_kv::state::Phase::HandedBack`].
     pub has_retired: bool,
 }
 
@@ -111,13 +102,6 @@ pub struct Leadership {
     lease: Arc<Lease>,
     raft: raft_core::Handle,
     members: Members,
-    /// The source of the cluster's data for the first leader.
-    origin: Origin,
-    /// The first leader writes this instead of the default settings of resource control.
-    first_controller: Option<Bytes>,
-    /// Revisions of the time in which this member led, with the time of each. They survive a change of the
-    /// leader, because otherwise no history would ever be old enough if leaders change often.
-    past: Arc<Mutex<VecDeque<(Instant, Revision)>>>,
     /// The last leader that has lost its office, and when this member last heard it.
     predecessor: Arc<Mutex<Option<(MemberId, BootTime)>>>,
     /// Why and when this member last began a transfer by itself.
@@ -125,35 +109,20 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Knows no leader until [`Leadership::follow`] runs.
+    /// Knows no leader until one is published.
     pub fn new(
         raft: raft_core::Handle,
         status: watch::Receiver<GroupStatus>,
         lease: Arc<Lease>,
         announced: watch::Receiver<Announced>,
         members: Members,
-        origin: Origin,
-        first_controller: Option<String>,
     ) -> Self {
-        let first_controller = first_controller.map(Bytes::from);
-        let (state, past, predecessor, motive) = Default::default();
-        Self {
-            state,
-            status,
-            announced,
-            lease,
-            raft,
-            members,
-            origin,
-            first_controller,
-            past,
-            predecessor,
-            motive,
-        }
+        let (state, predecessor, motive) = Default::default();
+        Self { state, status, announced, lease, raft, members, predecessor, motive }
     }
 
-    pub(crate) fn origin(&self) -> &Origin {
-        &self.origin
+    pub(crate) fn status(&self) -> &watch::Receiver<GroupStatus> {
+        &self.status
     }
 
     pub(crate) fn raft(&self) -> &raft_core::Handle {
@@ -407,70 +376,11 @@ impl Leadership {
         }
     }
 
-    /// Follows the status in Raft, and runs a `LeaderTerm` while this member leads. Runs until `stop`.
-    pub async fn follow(
-        self,
-        membership: Membership,
-        migration: Arc<Migration>,
-        kv: Kv,
-        tso: TsoHandle,
-        clock: Arc<WallClock>,
-        stop: CancellationToken,
-    ) {
-        let (mut status, mut phases) = (self.status.clone(), kv.phases());
-        // Dropping the set ends the task.
-        let mut leader_term: Option<(Term, JoinSet<()>)> = None;
-        loop {
-            // After a hand-back, Raft still has a leader, but PD has none.
-            let retires = matches!(*phases.borrow_and_update(), Phase::HandedBack(_));
-            let (term, leading, leader) = {
-                let status = status.borrow_and_update();
-                (
-                    Term(status.term),
-                    status.role == Role::Leader && !retires,
-                    if retires { 0 } else { status.leader },
-                )
-            };
-            let should_continue = leader_term.as_ref().is_some_and(|(of, _)| leading && *of == term);
-            if !should_continue && let Some((of, task)) = leader_term.take() {
-                // First all callers learn that leadership is lost. Then the task of this leader term ends.
-                self.publish(term, leader, leading, false);
-                tso.set_state(of.0, TsoState::Following);
-                drop(task);
-                info!(term = of.0, "leadership lost");
-            }
-            self.publish(term, leader, leading, should_continue);
-            self.state
-                .send_if_modified(|state| std::mem::replace(&mut state.has_retired, retires) != retires);
-            if leading && leader_term.is_none() {
-                let duties = LeaderTerm {
-                    term,
-                    leadership: self.clone(),
-                    writer: kv.writer(term),
-                    members: self.members.clone(),
-                    membership: membership.clone(),
-                    migration: Arc::clone(&migration),
-                    tso: tso.clone(),
-                    clock: Arc::clone(&clock),
-                };
-                leader_term = Some((term, JoinSet::from_iter([duties.run()])));
-            }
-            let changed = tokio::select! {
-                () = stop.cancelled() => break,
-                changed = status.changed() => changed,
-                changed = phases.changed() => changed,
-            };
-            if changed.is_err() {
-                break;
-            }
-        }
-        self.publish(Term(0), 0, false, false);
-        if let Some((of, _)) = &leader_term {
-            tso.set_state(of.0, TsoState::Following);
-        }
+    pub(crate) fn set_retired(&self, retires: bool) {
+        self.state.send_if_modified(|state| std::mem::replace(&mut state.has_retired, retires) != retires);
     }
 
-    fn publish(&self, term: Term, leader: u64, leading: bool, should_continue: bool) {
+    pub(crate) fn publish(&self, term: Term, leader: u64, leading: bool, should_continue: bool) {
         self.state.send_if_modified(|state| {
             let known = state.leader.as_ref().map_or(0, |member| member.id.0);
             let ready = state.ready && should_continue;
@@ -490,7 +400,7 @@ impl Leadership {
     }
 
     /// The task of this leader term has made the member ready.
-    fn set_ready(&self, term: Term) {
+    pub(crate) fn set_ready(&self, term: Term) {
         self.state.send_if_modified(|state| {
             let now = state.leading && state.term == term;
             now && !std::mem::replace(&mut state.ready, true)
@@ -498,7 +408,7 @@ impl Leadership {
     }
 
     /// The task of this leader term must prepare again. Calls wait until then.
-    fn set_preparing(&self, term: Term) {
+    pub(crate) fn set_preparing(&self, term: Term) {
         self.state.send_if_modified(|state| state.term == term && std::mem::replace(&mut state.ready, false));
     }
 }

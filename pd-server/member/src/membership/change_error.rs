@@ -1,8 +1,8 @@
 use pd_kv::state::KvError;
 
 use super::changes::CHANGE_MAX;
-use super::member_records::MemberRecords;
 use super::policy::NotRemovable;
+use crate::directory::member_records::MemberRecords;
 use crate::leadership::NotLeader;
 use crate::{Member, MemberId};
 

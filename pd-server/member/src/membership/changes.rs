@@ -16,11 +16,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, info};
 
 use super::change_error::{MemberChangeError, not_removable};
-use super::discovery::notify_removed;
-use super::identity::{HandshakeRefusal, MemberIdentity};
 use super::newcomer::{check_newcomer, has_forgotten};
 use super::policy::{self, NotRemovable};
-use super::{member_records, service};
+use crate::directory::discovery::notify_removed;
+use crate::directory::identity::{HandshakeRefusal, MemberIdentity};
+use crate::directory::{calls, member_records};
 use crate::leadership::{Leadership, NotLeader, TransferError};
 use crate::{Member, MemberId, Members};
 
@@ -43,12 +43,11 @@ pub struct Membership {
     pub(crate) members: Members,
     /// Held during a change, because each decision depends on the result of the previous change.
     pub(crate) one: Arc<Mutex<()>>,
-    pub(crate) availability: Arc<crate::availability::Availability>,
 }
 
 impl Membership {
     pub fn new(kv: Kv, leadership: Leadership, members: Members) -> Self {
-        Self { kv, leadership, members, one: Arc::default(), availability: Arc::default() }
+        Self { kv, leadership, members, one: Arc::default() }
     }
 
     pub fn members(&self) -> &Members {
@@ -207,12 +206,12 @@ impl Membership {
                         self.transfer(None).await.map_err(not_transferred)?;
                     }
                     Some(leader) => {
-                        match service::ask_to_remove(self.members.directory().tls(), &leader, own.id).await {
+                        match calls::ask_to_remove(self.members.directory().tls(), &leader, own.id).await {
                             Ok(()) => return Ok(own.name.clone()),
-                            Err(service::MemberCallError::Refused(reason)) => {
+                            Err(calls::MemberCallError::Refused(reason)) => {
                                 return Err(MemberChangeError::Unwanted(reason));
                             }
-                            Err(service::MemberCallError::Outstanding(reason)) => {
+                            Err(calls::MemberCallError::Outstanding(reason)) => {
                                 debug!(leader = leader.name, reason, "removal not done yet");
                             }
                         }

@@ -4,8 +4,8 @@ use pd_records::address;
 use pd_records::config::{MEMBERS_MAX, ServerUrl, check_name};
 
 use super::change_error::MemberChangeError;
-use super::identity::{HandshakeRefusal, MemberIdentity, check_against_records};
-use super::member_records::MemberRecords;
+use crate::directory::identity::{HandshakeRefusal, MemberIdentity, check_against_records};
+use crate::directory::member_records::MemberRecords;
 use crate::{Member, MemberId};
 
 /// Returns `None` if the new member may be added, and the member itself if it already belongs to the group.

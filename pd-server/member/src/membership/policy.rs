@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use raft_core::{BootTime, GroupStatus, Progress};
 
-use super::members::HEALTHY_MS;
 use crate::MemberId;
+use crate::directory::members::HEALTHY_MS;
 
 /// A member has caught up if it lacks at most this many entries. A busy group appends some during each round
 /// trip.

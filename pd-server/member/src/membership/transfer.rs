@@ -17,8 +17,9 @@ use tracing::info;
 
 use super::change_error::MemberChangeError;
 use super::changes::{AGAIN, Membership};
-use super::{member_records, policy};
+use super::policy;
 use crate::MemberId;
+use crate::directory::member_records;
 use crate::leadership::TransferError;
 
 /// How long a transfer waits for a learner that has just started or missed a heartbeat.

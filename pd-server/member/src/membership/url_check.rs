@@ -3,7 +3,6 @@
 //! there, after every announcement and from time to time.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -13,10 +12,10 @@ use tls::Tls;
 use tokio::time::{Instant, timeout};
 
 use super::changes::Membership;
-use super::members::HEALTHY_MS;
-use super::ping::get;
-use super::service::{ProbeResult, who_responds};
-use crate::{Member, MemberId};
+use crate::directory::calls::{ProbeResult, who_responds};
+use crate::directory::members::HEALTHY_MS;
+use crate::directory::ping::get;
+use crate::{Member, MemberId, WrongUrl};
 
 /// Pause between two checks of URLs that have not changed.
 const PAUSE: Duration = Duration::from_secs(30);
@@ -34,31 +33,6 @@ const STORE_WAIT: Duration = Duration::from_secs(15);
 
 /// Timeout for asking another member whether it reaches the leader.
 const ASK_MAX: Duration = Duration::from_secs(3);
-
-/// A URL that a member announces and that does not lead to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WrongUrl {
-    url: String,
-    /// The result of the probe, such as "member pd-1 responds".
-    found: String,
-    /// The command-line flag that sets the URL.
-    flag: &'static str,
-}
-
-#[cfg(any(test, feature = "testing"))]
-impl WrongUrl {
-    pub fn example() -> Self {
-        let (url, found) = ("http://127.0.0.1:2379".to_owned(), "member pd-1 responds".to_owned());
-        Self { url, found, flag: "--advertise-client-urls" }
-    }
-}
-
-impl fmt::Display for WrongUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { url, found, flag } = self;
-        write!(f, "announces {url}, where {found}; start it again with its own {flag}")
-    }
-}
 
 /// The result of one check of a member's URLs.
 #[derive(Debug, PartialEq, Eq)]
@@ -120,7 +94,7 @@ struct UrlCheckTarget<'a> {
 impl Membership {
     /// Keeps the list of wrong URLs in the member directory up to date. Runs until it is dropped, which
     /// happens when leadership is lost.
-    pub(super) async fn check_urls(&self) {
+    pub(crate) async fn check_urls(&self) {
         let directory = self.members.directory();
         let mut changed = directory.changed();
         // The results of an earlier term may be outdated.

@@ -20,7 +20,7 @@ use tracing::{info, warn};
 
 use super::inheritance::Inheritance;
 use super::{OldMembers, encryption, old_http};
-use crate::membership::member_records::to_record;
+use crate::directory::member_records::to_record;
 use crate::region_sync::Regions;
 use crate::{MemberDirectory, StartError, Waiting};
 

@@ -26,7 +26,7 @@ use super::Switch;
 use super::fence::{Taker, adopt, check_group};
 use super::inheritance::{Inheritance, is_copied};
 use super::old_files::{self, FilesState, OldFiles};
-use crate::membership::service::ask_for_members;
+use crate::directory::calls::ask_for_members;
 use crate::{MemberId, StartError, Waiting};
 
 /// Start of the name of a member's subdirectory. The time of the permit follows.

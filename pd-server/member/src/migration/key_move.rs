@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::{Migration, Switch, hand_back, key_changes, old_files};
+use super::{Migration, Switch, key_changes, old_files, retirement};
 
 /// Pause after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -57,7 +57,7 @@ impl Migration {
         };
         let Some(mut last) = last else { return Ok(()) };
         if refutes(&last, fence) {
-            return hand_back::abandon(writer, &self.members, &switch)
+            return retirement::abandon(writer, &self.members, &switch)
                 .await
                 .map_err(|error| error.to_string());
         }
@@ -157,7 +157,7 @@ impl Migration {
     }
 
     /// Asks the member with this name. `peer_urls` count if it has not joined this group yet.
-    pub(super) async fn ask_for_files(
+    pub(crate) async fn ask_for_files(
         &self,
         name: &str,
         peer_urls: &[String],

@@ -23,13 +23,12 @@
 //!   have sealed their files (`old_files`) for a quorum, and the newest of their logs has every acknowledged
 //!   write. After `--adopt`, the leader freezes it. Until then, all members pass calls for those keys on to
 //!   the old etcd (`old_etcd`).
-//! - A [hand-back](hand_back) is one record, after which the state machine rejects every write.
+//! - A [hand-back](crate::hand_back) is one record, after which the state machine rejects every write.
 //!
 //! A member that gets no response concludes nothing from it. It waits, and its [`Progress`] says what for.
 
 pub(crate) mod encryption;
 pub(crate) mod fence;
-pub mod hand_back;
 pub(crate) mod in_place;
 pub(crate) mod inheritance;
 pub(crate) mod keep_out;
@@ -39,8 +38,8 @@ mod old_etcd;
 pub(crate) mod old_files;
 mod old_http;
 mod priorities;
+pub(crate) mod retirement;
 pub mod shadow;
-pub mod stray_tikv_pd;
 mod watch;
 
 use std::io;
@@ -60,7 +59,6 @@ use tracing::warn;
 
 use self::inheritance::Origin;
 use self::old_files::OldFiles;
-use crate::leadership::Leadership;
 use crate::{Members, StartError, Waiting};
 
 /// Longest wait for the disk when the progress is shown.
@@ -75,7 +73,7 @@ pub struct Migration {
     kv: Kv,
     members: Members,
     /// Set if this member has replaced one of tikv/pd in place.
-    files: Option<Arc<OldFiles>>,
+    pub(crate) files: Option<Arc<OldFiles>>,
     /// The member of the old etcd that responded last.
     reached: Mutex<Option<OldGroup>>,
     trouble: Mutex<Option<Trouble>>,
@@ -131,17 +129,17 @@ pub enum Trouble {
 }
 
 /// The replicated records of a switch.
-struct Switch {
-    keys: Keys,
-    cluster_id: u64,
+pub(crate) struct Switch {
+    pub keys: Keys,
+    pub cluster_id: u64,
     /// Set for a switch in place.
-    permit: Option<Permit>,
+    pub permit: Option<Permit>,
     /// Whether the old etcd owns the keys of other programs.
-    owns_keys: bool,
+    pub owns_keys: bool,
     /// The revision of the fence there, while it has members.
     fence: i64,
     /// The members of tikv/pd that may still run.
-    old_members: Vec<Member>,
+    pub old_members: Vec<Member>,
     /// See [`OldMembers::have_stopped`].
     have_stopped: bool,
     /// See [`OldMembers::stopped`].
@@ -169,7 +167,7 @@ struct OldMembers {
 
 impl Switch {
     /// Reads the disk.
-    fn read(kv: &StateView) -> Result<Self, KvError> {
+    pub(crate) fn read(kv: &StateView) -> Result<Self, KvError> {
         let cluster_id = kv.cluster_id().unwrap_or(0);
         let keys = Keys::new(cluster_id);
         let damaged =
@@ -232,7 +230,7 @@ impl Migration {
     /// member afterwards.
     pub(crate) async fn wait_for_cluster(
         &self,
-        leadership: &Leadership,
+        origin: &Origin,
         waiting: &Waiting,
     ) -> Result<(), StartError> {
         let Some(files) = &self.files else { return Ok(()) };
@@ -241,7 +239,7 @@ impl Migration {
         waiting.set(what, std::iter::empty());
         let began = Instant::now();
         while self.kv.cluster_id().is_none() {
-            if let Origin::Unreadable(reason) = leadership.origin()
+            if let Origin::Unreadable(reason) = origin
                 && began.elapsed() >= START_MAX
             {
                 return Err(io::Error::other(reason.clone()).into());
@@ -325,11 +323,11 @@ impl Migration {
         }
     }
 
-    fn is_sealed(&self) -> bool {
+    pub(crate) fn is_sealed(&self) -> bool {
         self.files.as_ref().is_some_and(|files| files.is_sealed.load(Relaxed))
     }
 
-    async fn switch(&self) -> Result<Switch, KvError> {
+    pub(crate) async fn switch(&self) -> Result<Switch, KvError> {
         self.kv.off_thread(|kv| Switch::read(kv)).await
     }
 

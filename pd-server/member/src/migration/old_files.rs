@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use super::inheritance::is_copied;
-use super::{Migration, Switch, Trouble, hand_back};
+use super::{Migration, Switch, Trouble, retirement};
 use crate::leadership::Leadership;
 
 /// The name of the seal has these parts around the time of the permit. tikv/pd shows it when it fails to
@@ -44,7 +44,7 @@ const KEYS_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct OldFiles {
     /// The data directory of the old member.
-    pub(super) path: PathBuf,
+    pub(crate) path: PathBuf,
     /// The time of the permit, which names this member's subdirectory.
     given_ms: u64,
     /// Kept in memory, because the status must not wait for the disk.
@@ -90,7 +90,7 @@ impl OldFiles {
     }
 
     /// Waits for a change of the files that is under way.
-    pub(super) async fn is_returned(self: &Arc<Self>) -> bool {
+    pub(crate) async fn is_returned(self: &Arc<Self>) -> bool {
         self.with(|_, state| Ok(state.is_returned)).await.unwrap_or(false)
     }
 
@@ -172,7 +172,7 @@ impl OldFiles {
         if let Some(EtcdLog { cluster_id, term, index }) = record.etcd_log.clone()
             && (etcd_files::exists(&self.path) || sealed_for(&self.path).is_some())
         {
-            let (members, contents) = hand_back::etcd_state(kv, own).map_err(io::Error::other)?;
+            let (members, contents) = retirement::etcd_state(kv, own).map_err(io::Error::other)?;
             let replaced = members.iter().find(|member| member.name == own.own().name);
             let member_id =
                 replaced.ok_or_else(|| io::Error::other("the permit lacks this member"))?.member_id;

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use pd_kv::state::Txn;
 
 use super::{Migration, Switch};
-use crate::membership::member_records;
+use crate::directory::member_records;
 
 impl Migration {
     /// The priorities other than 0, by name. One that was set in this group overrides one that still waits.
-    pub(super) fn priorities(&self, switch: &Switch) -> BTreeMap<String, i32> {
+    pub(crate) fn priorities(&self, switch: &Switch) -> BTreeMap<String, i32> {
         let permit = switch.permit.iter().filter(|_| !switch.old_members.is_empty());
         let waiting = permit.flat_map(|it| &it.members).map(|old| (old.name.clone(), old.leader_priority));
         let own = self.members.directory().member_records().members.into_values();

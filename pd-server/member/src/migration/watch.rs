@@ -21,7 +21,7 @@ use tracing::debug;
 use super::key_move::{Offer, newest, refutes};
 use super::old_etcd::Sighting;
 use super::old_files::CONNECT_MAX;
-use super::{Migration, Switch, Trouble, hand_back};
+use super::{Migration, Switch, Trouble, retirement};
 
 /// Interval of the checks whether the keys can move. No etcd serves meanwhile.
 const MOVE_PAUSE: Duration = Duration::from_millis(100);
@@ -92,7 +92,7 @@ impl Migration {
                     return Ok(());
                 }
                 Some(true) => return Ok(()),
-                Some(false) => hand_back::abandon(writer, &self.members, &switch).await?,
+                Some(false) => retirement::abandon(writer, &self.members, &switch).await?,
                 None if self.accepts_loss.load(Relaxed) => return skip_old_ids(writer, switch).await,
                 None if began.elapsed() >= SILENCE_MAX => {
                     self.report(Some(self.blocked(&switch, &offers).await));
@@ -187,7 +187,7 @@ impl Migration {
         if sighting.fence != Some(switch.fence) {
             match self.is_fenced(switch, &sighting).await {
                 Some(true) => drop(self.relist(writer, switch, Vec::new()).await?),
-                Some(false) => hand_back::abandon(writer, &self.members, switch).await?,
+                Some(false) => retirement::abandon(writer, &self.members, switch).await?,
                 None => {}
             }
             return Ok(None);

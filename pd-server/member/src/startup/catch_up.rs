@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use crate::Members;
+use crate::directory::calls;
 use crate::leadership::Leadership;
-use crate::membership::service;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// A member that needs longer asks for a newer revision.
@@ -31,7 +31,7 @@ async fn attempt(leadership: &Leadership, members: &Members, kv: &Kv) -> Option<
     }
     // Heartbeats prove neither that the leader hears this member, nor how much of the log is missing here.
     let directory = members.directory();
-    let channel = service::channel(directory.tls(), &directory.address(leader.0)?).await.ok()?;
+    let channel = calls::channel(directory.tls(), &directory.address(leader.0)?).await.ok()?;
     let request =
         ReadRevisionRequest { cluster_id: kv.cluster_id()?, member_id: own.0, revision: kv.revision().0 };
     let revision = match ReadsClient::new(channel).get_read_revision(request).await {

@@ -22,8 +22,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 
-use crate::membership::member_records::MemberRecords;
-use crate::membership::other_group;
+use crate::directory::calls;
+use crate::directory::member_records::MemberRecords;
+use crate::other_group;
 use crate::{Member, StartError, Waiting};
 
 /// The client port says this meanwhile, by which members with the flag recognize each other.
@@ -171,12 +172,12 @@ async fn objection(
     }
     let others: Vec<Member> = members.into_iter().filter(|it| it.id != record.member_id).collect();
     let responses =
-        join_all(Vec::from_iter(others.iter().map(|it| other_group::get_members(&config.tls, it)))).await;
+        join_all(Vec::from_iter(others.iter().map(|it| calls::get_members(&config.tls, it)))).await;
     for (other, response) in others.iter().zip(responses) {
         if response.as_ref().is_err_and(|error| error.contains(PREPARING)) {
             return Some(format!("{} has the flag too, but only one member may continue", other.name));
         }
-        if let Some(leader) = response.ok().and_then(|it| other_group::leader_in(it, cluster_id)) {
+        if let Some(leader) = response.ok().and_then(|it| calls::leader_in(it, cluster_id)) {
             return Some(format!("the group still has the leader {leader}; start without the flag"));
         }
     }

@@ -14,11 +14,10 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::texts;
-use super::waiting::Waiting;
-use crate::membership::discovery::MemberRefused;
-use crate::membership::member_directory::MemberDirectory;
-use crate::membership::service::{MemberCallError, ask_for_members, ask_to_join};
-use crate::{MemberId, StartError};
+use crate::directory::calls::{MemberCallError, ask_for_members, ask_to_join};
+use crate::directory::discovery::MemberRefused;
+use crate::directory::member_directory::MemberDirectory;
+use crate::{MemberId, OtherClusters, StartError, Waiting};
 
 /// Pause between two rounds of requests.
 const ASK_PAUSE: Duration = Duration::from_millis(500);
@@ -26,14 +25,6 @@ const ASK_PAUSE: Duration = Duration::from_millis(500);
 const RECOGNITION_MAX: Duration = Duration::from_secs(2);
 /// Part of etcd's response to [`ask_to_join`].
 const REJECTED_BY_ETCD: &str = "given member URLs are invalid";
-
-/// The URLs of `--join` belong to more than one cluster.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "--join names members of different clusters ({0}); list only members of the cluster that this member should \
-     join"
-)]
-pub struct OtherClusters(String);
 
 #[derive(Debug, Default)]
 struct MemberResponses {

@@ -11,8 +11,6 @@ pub(crate) mod catch_up;
 pub(crate) mod clock_check;
 pub(crate) mod force;
 pub(crate) mod joining;
-pub(crate) mod start_error;
-pub(crate) mod waiting;
 
 use std::collections::BTreeSet;
 
@@ -25,10 +23,9 @@ use raft_core::{GroupConfig, Runtime, Start};
 use tracing::info;
 
 use self::joining::{join, runs, until_runs};
-use self::waiting::Waiting;
-use crate::StartError;
-use crate::membership::discovery::agree;
-use crate::membership::member_directory::MemberDirectory;
+use crate::directory::discovery::agree;
+use crate::directory::member_directory::MemberDirectory;
+use crate::{StartError, Waiting};
 
 /// Starts this member's part of the group. A new member first waits for the agreement of all members, or
 /// until the running group has added it. Others continue from disk.
@@ -130,7 +127,7 @@ async fn begin_unless_one_runs(
         return Ok(None);
     }
     let agreed = tokio::select! {
-        agreed = agree(directory, false, waiting) => agreed,
+        agreed = agree(directory, false, waiting) => agreed.map_err(StartError::from),
         found = until_runs(directory, urls) => return found.map(|()| None),
     };
     match agreed {

@@ -16,10 +16,10 @@ use prost::Message;
 use proto::metapb::{NodeState, Store};
 use proto::resource_manager::ResourceGroup;
 use scheduler::SchedulerName;
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::checks;
+use crate::migration::retirement::to_json;
 
 /// A write, and the value that its key must still have.
 pub(super) type Conversion = (Op, Option<Bytes>);
@@ -204,10 +204,6 @@ pub(super) fn add_scheduler_args(config: &mut Value) -> Vec<&'static str> {
         }
     }
     lost
-}
-
-pub(super) fn to_json(record: &impl Serialize) -> Result<Bytes, KvError> {
-    serde_json::to_vec(record).map(Bytes::from).map_err(storage)
 }
 
 fn storage(error: serde_json::Error) -> KvError {

@@ -35,7 +35,7 @@ pub enum RemovalSource {
 }
 
 impl MembershipEnd {
-    pub(super) fn of_removed(own: &Member, data_dir: &Path, reported: RemovalSource) -> Self {
+    pub(crate) fn of_removed(own: &Member, data_dir: &Path, reported: RemovalSource) -> Self {
         let text = format!(
             "member {} with id {} was removed from its group; its data directory {} can no longer be used",
             own.name,
@@ -45,7 +45,7 @@ impl MembershipEnd {
         Self { text, reason: MembershipEndReason::Removed(reported) }
     }
 
-    pub(super) fn of_entries_lost(own: &Member, data_dir: &Path) -> Self {
+    pub(crate) fn of_entries_lost(own: &Member, data_dir: &Path) -> Self {
         // Uses the same text as later starts with this directory.
         let lost =
             DataDirError::EntriesLost { path: data_dir.to_path_buf(), name: own.name.clone(), id: own.id };

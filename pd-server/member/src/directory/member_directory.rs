@@ -25,8 +25,8 @@ use tracing::{error, info, warn};
 use super::identity::{Agreed, HandshakeRefusal, MemberIdentity, REMOVED_IDS_MAX, check_handshake};
 use super::member_records::MemberRecords;
 use super::membership_end::{MembershipEnd, RemovalSource};
-use super::url_check::WrongUrl;
-use crate::migration::stray_tikv_pd::StrayTikvPd;
+use super::stray_tikv_pd::StrayTikvPd;
+use super::wrong_url::WrongUrl;
 use crate::{Member, MemberId};
 
 /// How long the clock reading of another member counts. Several handshakes happen in this time. The clock of
@@ -57,7 +57,7 @@ pub struct MemberDirectory {
     /// When this member wrote its newest scheduled snapshot, or else when it found that it has none.
     pub(crate) last_backup: Mutex<Option<SystemTime>>,
     /// Outdated unless this member leads.
-    pub(super) second_group: Mutex<Option<String>>,
+    pub(crate) second_group: Mutex<Option<String>>,
     /// A shadow has no other members and serves no stores, so its URLs need no checks.
     pub(crate) is_shadow: bool,
     pub(crate) data_dir: Arc<DataDir>,
@@ -321,7 +321,7 @@ impl MemberDirectory {
     }
 
     /// Ends the process. Only the first reason is reported.
-    pub(super) fn end_membership(&self, membership_end: MembershipEnd) {
+    pub(crate) fn end_membership(&self, membership_end: MembershipEnd) {
         self.membership_end.send_if_modified(|known| {
             let is_first = known.is_none();
             if is_first {
@@ -527,7 +527,7 @@ impl MemberDirectory {
     }
 
     /// Replaces the recorded URLs of another member by those of its last handshake.
-    pub(super) fn with_announced_urls(&self, mut member: Member) -> Member {
+    pub(crate) fn with_announced_urls(&self, mut member: Member) -> Member {
         let handshakes = self.handshakes.lock();
         if let Some(record) = handshakes.values().find(|record| record.identity.member_id == member.id.0) {
             member.peer_urls.clone_from(&record.identity.peer_urls);
@@ -542,7 +542,7 @@ impl MemberDirectory {
     }
 
     /// Stores the result of a check. Logs each member whose URL has become wrong or right.
-    pub(super) fn set_wrong_urls(&self, wrong: BTreeMap<MemberId, WrongUrl>) {
+    pub(crate) fn set_wrong_urls(&self, wrong: BTreeMap<MemberId, WrongUrl>) {
         let before = self.wrong_urls.swap(Arc::new(wrong.clone()));
         let members = self.members();
         let name = |id: &MemberId| members.get(id).map_or_else(String::new, |member| member.name.clone());
@@ -555,12 +555,12 @@ impl MemberDirectory {
     }
 
     /// Whether a store has sent a heartbeat to this process.
-    pub(super) fn serves_stores(&self) -> bool {
+    pub(crate) fn serves_stores(&self) -> bool {
         self.serves_stores.load(Relaxed)
     }
 
     /// A store has sent a heartbeat.
-    pub(super) fn set_serves_stores(&self) {
+    pub(crate) fn set_serves_stores(&self) {
         self.serves_stores.store(true, Relaxed);
     }
 
@@ -580,7 +580,7 @@ impl MemberDirectory {
     }
 
     /// Whether this member has applied the permanent removal of that member.
-    pub(super) fn is_removed(&self, id: MemberId) -> bool {
+    pub(crate) fn is_removed(&self, id: MemberId) -> bool {
         self.recorded.load().removed.contains_key(&id)
     }
 

@@ -17,8 +17,8 @@ use tokio::net::TcpListener;
 use tonic::service::Routes;
 
 use super::*;
+use crate::directory::member_records;
 use crate::listen;
-use crate::membership::member_records;
 
 const CLUSTER_ID: u64 = 7;
 

@@ -9,7 +9,7 @@ use super::member_records::MemberRecords;
 use crate::{Member, MemberId};
 
 /// Most IDs of removed members in a handshake. They take 2 KiB of the 8 KiB that a handshake may have.
-pub(super) const REMOVED_IDS_MAX: usize = 256;
+pub(crate) const REMOVED_IDS_MAX: usize = 256;
 
 /// The handshake message of a member. Members of other versions read it too, so fields may be added but never
 /// changed.
@@ -235,7 +235,7 @@ fn has_joined_later(ours: &MemberIdentity, member_records: &MemberRecords, their
 
 /// Accepts only senders that the member records name, or that `initial-cluster` names before there is an
 /// agreement.
-pub(super) fn check_against_records(
+pub(crate) fn check_against_records(
     ours: &MemberIdentity,
     member_records: &MemberRecords,
     theirs: &MemberIdentity,

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use raft_core::{GroupStatus, Role};
 
+use super::calls;
 use super::member_directory::MemberDirectory;
 use super::membership_end::MembershipEnd;
-use super::other_group;
 use crate::{Member, MemberId, MemberRole, MemberState, WrongUrl};
 
 /// The leader considers a member healthy if it received a message from it within this time, which is that of
 /// several heartbeats.
-pub(super) const HEALTHY_MS: u64 = 1_000;
+pub(crate) const HEALTHY_MS: u64 = 1_000;
 
 /// Read access to all members. Cheap to clone.
 #[derive(Clone)]
@@ -127,8 +127,7 @@ impl Members {
     pub async fn leader_after_removal(&self) -> Option<Member> {
         self.ended_membership()?;
         let others: Vec<Member> = self.directory.others().into_values().collect();
-        let name =
-            other_group::leader(self.directory.tls(), &others, self.directory.identity().cluster_id).await?;
+        let name = calls::leader(self.directory.tls(), &others, self.directory.identity().cluster_id).await?;
         others.into_iter().find(|other| other.name == name)
     }
 

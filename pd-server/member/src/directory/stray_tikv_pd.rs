@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use crate::Members;
+use super::members::Members;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// tiup's units restart a failed process every 15 s.

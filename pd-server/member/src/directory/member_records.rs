@@ -10,7 +10,7 @@ use proto::pdpb;
 use tracing::warn;
 
 use super::identity::MemberIdentity;
-use super::other_group::Predecessor;
+use super::succession::Predecessor;
 use crate::{Member, MemberId};
 
 /// The members of the group, and those that were removed permanently.
@@ -201,7 +201,7 @@ fn decode(kv: KeyValue) -> Option<pdpb::Member> {
         .ok()
 }
 
-pub(super) fn parse_member(record: &[u8]) -> Option<Member> {
+pub(crate) fn parse_member(record: &[u8]) -> Option<Member> {
     pdpb::Member::decode(record).ok().map(from_record)
 }
 

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::{DataDirError, MemberRefused, OtherClusters};
+use crate::directory::discovery::AgreementError;
+use crate::{DataDirError, MemberRefused};
 
 /// Why a member does not start. Each text names the cause and what to do.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +74,23 @@ pub enum StartError {
          --accept-clock if it is right"
     )]
     Clock(String),
+}
+
+/// The URLs of `--join` belong to more than one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "--join names members of different clusters ({0}); list only members of the cluster that this member should \
+     join"
+)]
+pub struct OtherClusters(pub(crate) String);
+
+impl From<AgreementError> for StartError {
+    fn from(error: AgreementError) -> Self {
+        match error {
+            AgreementError::Refused(refused) => Self::Refused(refused),
+            AgreementError::NotSaved(error) => Self::Io(error),
+        }
+    }
 }
 
 impl From<raft_core::Error> for StartError {

@@ -13,17 +13,15 @@ use pd_kv::term::Term;
 use pd_records::config::ignored_controller_settings;
 use pd_records::keyspaces::{DEFAULT_KEYSPACE, DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceState, NO_KEYSPACE_ID};
 use pd_records::resource_control::{DEFAULT_GROUP, default_group};
-use pd_records::tso::{TimestampWindow, TsoHandle, TsoState, WallClock};
+use pd_records::tso::{TimestampWindow, TsoState};
 use prost::Message;
 use proto::resource_manager::{Consumption, ResourceGroup};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::Leadership;
-use crate::membership::member_records;
-use crate::migration::Migration;
+use super::LeaderTerms;
+use crate::directory::member_records;
 use crate::migration::inheritance::Origin;
-use crate::{Members, Membership};
 
 /// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so
 /// that one or two slow writes do no harm.
@@ -60,24 +58,19 @@ const CONTROLLER: &str = concat!(
 
 pub(super) struct LeaderTerm {
     pub(super) term: Term,
-    pub(super) leadership: Leadership,
     pub(super) writer: Writer,
-    pub(super) members: Members,
-    pub(super) membership: Membership,
-    pub(super) migration: Arc<Migration>,
-    pub(super) tso: TsoHandle,
-    pub(super) clock: Arc<WallClock>,
+    pub(super) member: Arc<LeaderTerms>,
 }
 
 impl LeaderTerm {
     /// Runs until it is dropped, when leadership is lost.
     pub(super) async fn run(self) {
-        self.tso.set_state(self.term.0, TsoState::Preparing);
+        self.member.tso.set_state(self.term.0, TsoState::Preparing);
         self.compare_clocks().await;
         loop {
             let (keys, window) = self.prepare_until_done().await;
-            self.tso.set_state(self.term.0, TsoState::Serving(window));
-            self.leadership.set_ready(self.term);
+            self.member.tso.set_state(self.term.0, TsoState::Serving(window));
+            self.member.leadership.set_ready(self.term);
             self.log_election();
             tokio::select! {
                 // Checks the cluster ID first, so that no timestamp bound of the old ID takes effect after
@@ -86,8 +79,8 @@ impl LeaderTerm {
                 () = self.cluster_id_changed(&keys) => {}
                 () = self.keep_all(&keys, window) => return,
             }
-            self.tso.set_state(self.term.0, TsoState::Preparing);
-            self.leadership.set_preparing(self.term);
+            self.member.tso.set_state(self.term.0, TsoState::Preparing);
+            self.member.leadership.set_preparing(self.term);
             info!(term = self.term.0, "the cluster ID has changed, so the leader prepares again");
         }
     }
@@ -105,7 +98,7 @@ impl LeaderTerm {
     }
 
     fn log_election(&self) {
-        let own = self.members.own();
+        let own = self.member.members.own();
         info!(
             name = own.name,
             pid = std::process::id(),
@@ -120,9 +113,21 @@ impl LeaderTerm {
         tokio::join!(
             self.keep_bound(keys, window),
             self.keep_records(keys),
-            self.membership.run_duties(self.term),
+            self.look_after_group(),
             self.keep_history(),
         );
+    }
+
+    async fn look_after_group(&self) {
+        let LeaderTerms { members, membership, availability, .. } = &*self.member;
+        if !members.directory().is_shadow {
+            tokio::join!(
+                availability.lead(self.term),
+                membership.check_urls(),
+                membership.search_second_group(),
+                membership.keep_promoting(self.term)
+            );
+        }
     }
 
     /// Resolves when the group has another cluster ID than that of `keys`. This happens when a new group gets
@@ -142,8 +147,8 @@ impl LeaderTerm {
     /// clocks. A member that has just started learns them in its handshakes, and a leader has reached a
     /// majority of the others.
     async fn compare_clocks(&self) {
-        let voters = self.leadership.status.borrow().conf_state.voters.len();
-        while timeout(CLOCKS_TIMEOUT, self.clock.compared(voters)).await.is_err() {
+        let voters = self.member.leadership.status().borrow().conf_state.voters.len();
+        while timeout(CLOCKS_TIMEOUT, self.member.clock.compared(voters)).await.is_err() {
             warn!(term = self.term.0, "no timestamps yet: the clocks of too few members are known");
         }
     }
@@ -156,16 +161,16 @@ impl LeaderTerm {
             Some(id) => id,
             None => self.draw_cluster_id().await?,
         };
-        if let Origin::Snapshot(restored) = &self.leadership.origin
+        if let Origin::Snapshot(restored) = &self.member.origin
             && let Some(data_dir) = restored.path().parent()
         {
             RestoredSnapshot::remove_from(data_dir);
         }
-        self.migration.confirm_fence(&self.writer).await?;
+        self.member.migration.confirm_fence(&self.writer).await?;
         let keys = Keys::new(cluster_id);
-        let bound = self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await?;
+        let bound = self.writer.raise_bound(keys.timestamp(), self.member.clock.now_ns()).await?;
         self.seed(keys::resource_group_settings(None, DEFAULT_GROUP), default_resource_group()).await?;
-        let controller = self.leadership.first_controller.clone().unwrap_or_else(|| CONTROLLER.into());
+        let controller = self.member.first_controller.clone().unwrap_or_else(|| CONTROLLER.into());
         let stored =
             self.seed(Bytes::from_static(keys::RESOURCE_GROUP_CONTROLLER), controller.clone()).await?;
         for setting in ignored_controller_settings(&controller, &stored) {
@@ -174,7 +179,7 @@ impl LeaderTerm {
                  To change that, run: pd-ctl resource-manager config controller set"
             );
         }
-        let created_at = self.clock.now_ns() / 1_000_000_000;
+        let created_at = self.member.clock.now_ns() / 1_000_000_000;
         self.seed(keys.keyspace_meta(DEFAULT_KEYSPACE_ID), default_keyspace(created_at)).await?;
         self.seed(keys.keyspace_id(DEFAULT_KEYSPACE), keys::encode_decimal(DEFAULT_KEYSPACE_ID.into()))
             .await?;
@@ -185,9 +190,9 @@ impl LeaderTerm {
     /// has not applied yet, that ID stays.
     async fn draw_cluster_id(&self) -> Result<u64, KvError> {
         let no_id = || KvError::Storage("the cluster ID cannot be read".into());
-        let drawn = match &self.leadership.origin {
+        let drawn = match &self.member.origin {
             Origin::Own => {
-                let seconds = self.clock.now_ns() / 1_000_000_000;
+                let seconds = self.member.clock.now_ns() / 1_000_000_000;
                 (seconds << 32) | u64::from(rand::random::<u32>()).max(1)
             }
             Origin::Snapshot(restored) => self.write_restored(restored).await?,
@@ -278,20 +283,21 @@ impl LeaderTerm {
 
     /// Raises the bound ahead of the allocated timestamps, every second and whenever the window is used up.
     async fn keep_bound(&self, keys: &Keys, first: TimestampWindow) {
-        let (mut pause, counters) = (BOUND_PAUSE, self.tso.counters());
-        let mut last = (Instant::now(), self.clock.unguarded_ms());
+        let (mut pause, counters) = (BOUND_PAUSE, self.member.tso.counters());
+        let mut last = (Instant::now(), self.member.clock.unguarded_ms());
         let (mut raised, mut bound_ms) = (last.0, first.bound_ms);
         loop {
-            let now = (Instant::now(), self.clock.unguarded_ms());
+            let now = (Instant::now(), self.member.clock.unguarded_ms());
             if (now.0 - last.0).as_millis().cast_signed() - i128::from(now.1 - last.1) > SETBACK_MS_MIN {
                 counters.clock_setbacks.fetch_add(1, Relaxed);
             }
             last = now;
 
-            let is_wanted = timeout(pause, self.tso.bound_wanted()).await.is_ok() || pause == RETRY_PAUSE;
+            let is_wanted =
+                timeout(pause, self.member.tso.bound_wanted()).await.is_ok() || pause == RETRY_PAUSE;
             // While timestamps are ahead of the clock, needless raises would move the next leader's start.
             let used_ms = counters.physical_ms.load(Relaxed).cast_signed().max(first.start_ms);
-            let room_ms = bound_ms.saturating_sub(used_ms.max(self.clock.now_ms()));
+            let room_ms = bound_ms.saturating_sub(used_ms.max(self.member.clock.now_ms()));
             if !is_wanted && room_ms > (BOUND_AHEAD_NS / 1_000_000).cast_signed() {
                 continue;
             }
@@ -300,12 +306,14 @@ impl LeaderTerm {
             // the clock.
             sleep(Duration::from_nanos(BOUND_ROOM_NS).saturating_sub(raised.elapsed())).await;
             let asked = Instant::now();
-            pause = match self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await {
+            pause = match self.writer.raise_bound(keys.timestamp(), self.member.clock.now_ns()).await {
                 Ok(bound) => {
                     raised = asked;
                     counters.bounds_saved.fetch_add(1, Relaxed);
                     bound_ms = TimestampWindow::new(self.term.0, bound).bound_ms;
-                    self.tso.set_state(self.term.0, TsoState::Serving(TimestampWindow { bound_ms, ..first }));
+                    self.member
+                        .tso
+                        .set_state(self.term.0, TsoState::Serving(TimestampWindow { bound_ms, ..first }));
                     BOUND_PAUSE
                 }
                 Err(error) => {
@@ -319,13 +327,13 @@ impl LeaderTerm {
     /// Writes what members report about themselves. For this member it does so immediately, for the others
     /// after their handshake.
     async fn keep_records(&self, keys: &Keys) {
-        let mut changed = self.members.directory().changed();
+        let mut changed = self.member.members.directory().changed();
         let mut leader_written = false;
         loop {
             changed.borrow_and_update();
-            let mut txn = member_records::put(keys, &self.members.directory().unrecorded());
+            let mut txn = member_records::put(keys, &self.member.members.directory().unrecorded());
             if !leader_written {
-                txn.then.push(member_records::put_leader(keys, self.members.own()));
+                txn.then.push(member_records::put_leader(keys, self.member.members.own()));
             }
             if !txn.then.is_empty() {
                 match self.writer.txn(txn).await {
@@ -354,7 +362,7 @@ impl LeaderTerm {
             sleep(COMPACTION_PAUSE).await;
             let mut start = None;
             {
-                let mut past = self.leadership.past.lock();
+                let mut past = self.member.past.lock();
                 past.push_back((Instant::now(), self.writer.revision()));
                 while let Some((_, revision)) = past.pop_front_if(|(at, _)| at.elapsed() >= HISTORY_KEPT) {
                     start = Some(revision);

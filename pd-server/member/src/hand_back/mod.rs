@@ -10,22 +10,17 @@ use std::sync::Arc;
 
 use api::{EtcdLog, HandBack, HandBackRequest, HandedBack, NamedMember};
 use bytes::Bytes;
-use etcd_files::Contents;
 use futures::future::join_all;
-use pd_client::old_group::{RETURNED, is_for_tikv_pd};
-use pd_kv::keys::{self, Keys};
-use pd_kv::state::{
-    Compare, KeyRange, KeyValue, Kv, KvError, Op, Phase, StagedWrites, Txn, Writer, in_parts,
-};
+use pd_kv::keys::Keys;
+use pd_kv::state::{Compare, Kv, KvError, Op, Phase, StagedWrites, Txn, Writer, in_parts};
 use proto::memberpb::OldFilesRequest;
-use proto::pdpb;
 use tonic::Code;
 use tracing::warn;
 
-use self::conversions::to_json;
-use super::Switch;
+use crate::Member;
+use crate::migration::Switch;
+use crate::migration::retirement::{named, to_json};
 use crate::pd::Pd;
-use crate::{Member, Members};
 
 /// The files that a hand-back writes continue this many terms and entries after the newest log of a replaced
 /// member. Members that were not replaced can be a little further, and must still get a snapshot.
@@ -174,64 +169,4 @@ async fn next_etcd_log(pd: &Pd, switch: &Switch) -> Result<Option<EtcdLog>, Reti
         next.index = next.index.max(files.index.saturating_add(LOG_GAP));
     }
     if next.cluster_id.is_empty() { Err(not_in_place()) } else { Ok(Some(next)) }
-}
-
-/// The members and the contents of the old etcd after a hand-back in place. They are the same on every
-/// member, because the state no longer changes. Reads the disk.
-pub(super) fn etcd_state(kv: &Kv, members: &Members) -> Result<(Vec<pdpb::Member>, Contents), KvError> {
-    let Switch { keys, cluster_id, permit, .. } = Switch::read(kv)?;
-    let (revision, mut contents) = (kv.revision(), Contents::default());
-    let returned = KeyValue {
-        key: [&keys.root(), RETURNED.as_bytes()].concat().into(),
-        value: keys::encode_decimal(revision.0),
-        create_revision: revision,
-        mod_revision: revision,
-        version: 1,
-        lease: 0,
-    };
-    contents.revision = revision.0.cast_signed();
-    contents.records.insert(returned.key.clone(), returned.into());
-    for record in kv.range(&KeyRange::prefix(""), 0, None)?.kvs {
-        if let Some(lease) = keys.lease_id(&record.key) {
-            contents.leases.insert(lease, keys::decode_decimal(&record.value).unwrap_or(0).cast_signed());
-        } else if is_for_tikv_pd(cluster_id, &record.key) {
-            contents.records.insert(record.key.clone(), record.into());
-        }
-    }
-    let mut old_members = permit.unwrap_or_default().members;
-    for member in members.list() {
-        // URLs may have changed since the switch.
-        if let Some(old) = old_members.iter_mut().find(|old| old.name == member.name) {
-            (old.peer_urls, old.client_urls) = (member.peer_urls, member.client_urls);
-        }
-    }
-    Ok((old_members, contents))
-}
-
-/// Stops this group for good, because its fence is gone and tikv/pd may lead again.
-pub(super) async fn abandon(writer: &Writer, members: &Members, switch: &Switch) -> Result<(), KvError> {
-    let successor = |old: &pdpb::Member| NamedMember {
-        name: old.name.clone(),
-        id: old.member_id.to_string(),
-        client_urls: old.client_urls.clone(),
-    };
-    let to = switch.old_members.iter().map(successor).collect();
-    let record = HandedBack {
-        leader: named(members.own()),
-        to,
-        keeps_etcd: true,
-        abandoned: true,
-        ..HandedBack::default()
-    };
-    writer.put(switch.keys.handed_back(), to_json(&record)?).await?;
-    warn!("the fence in tikv/pd is gone, so this group has stopped for good");
-    Ok(())
-}
-
-fn named(member: &Member) -> NamedMember {
-    NamedMember {
-        name: member.name.clone(),
-        id: member.id.0.to_string(),
-        client_urls: member.client_urls.clone(),
-    }
 }

@@ -17,12 +17,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info};
 
+use super::calls::ask_for_members;
 use super::identity::{Agreed, MemberIdentity};
 use super::member_directory::{HandshakeRecord, MemberDirectory};
 use super::membership_end::RemovalSource;
-use super::service::ask_for_members;
-use crate::startup::waiting::Waiting;
-use crate::{Member, MemberId, StartError};
+use crate::Waiting;
+use crate::{Member, MemberId};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -59,6 +59,15 @@ impl MemberRefused {
     }
 }
 
+/// Why the members of a new group cannot agree.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AgreementError {
+    #[error(transparent)]
+    Refused(#[from] MemberRefused),
+    #[error(transparent)]
+    NotSaved(#[from] std::io::Error),
+}
+
 /// Why a handshake with another member failed.
 enum HandshakeFailure {
     Refused(MemberRefused),
@@ -73,11 +82,11 @@ enum HandshakeFailure {
 ///
 /// # Errors
 /// Another member rejects this one, or the agreement cannot be saved.
-pub async fn agree(
+pub(crate) async fn agree(
     directory: &MemberDirectory,
     started: bool,
     waiting: &Waiting,
-) -> Result<Vec<AgreedMember>, StartError> {
+) -> Result<Vec<AgreedMember>, AgreementError> {
     if started && let Some(agreement) = directory.agreement() {
         return Ok(agreement.members);
     }

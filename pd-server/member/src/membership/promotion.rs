@@ -1,12 +1,9 @@
-//! The leader's automatic membership tasks. The leader leaves a joint membership, ends a swap, and promotes
-//! learners that have caught up. It also gives up leadership if its own URL is wrong, and runs the duties of
-//! `availability`.
+//! The leader promotes learners that have caught up, ends a swap, and leaves a joint membership.
 
 use std::time::Duration;
 
 use pd_kv::term::Term;
 use proto::eraftpb::ConfChangeType;
-use proto::memberpb::TransferMotive;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
@@ -19,38 +16,12 @@ const DUTIES_PAUSE: Duration = Duration::from_millis(200);
 
 impl Membership {
     /// Runs until it is dropped, which happens when leadership is lost.
-    pub(crate) async fn run_duties(&self, term: Term) {
-        if !self.members.directory().is_shadow {
-            let (explained, clients) = (self.explain_election(term), self.follow_clients());
-            tokio::join!(
-                explained,
-                clients,
-                self.follow_priorities(term),
-                self.leave_slow_link(term),
-                self.check_urls(),
-                self.search_second_group(),
-                self.look_after(term)
-            );
-        }
-    }
-
-    async fn look_after(&self, term: Term) {
+    pub(crate) async fn keep_promoting(&self, term: Term) {
         loop {
             sleep(DUTIES_PAUSE).await;
-            self.leave_wrong_url().await;
             if let Err(error) = self.promote(term).await {
                 debug!(term = term.0, %error, "members not promoted yet");
             }
-        }
-    }
-
-    /// Transfers leadership if clients cannot reach this member but can reach another one that is able to
-    /// lead.
-    async fn leave_wrong_url(&self) {
-        let Some(url) = self.members.wrong_url(self.members.own().id) else { return };
-        let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());
-        if policy::able_to_lead(&status, &unfit).next().is_some() {
-            self.transfer_for(TransferMotive::WrongUrl, None, &format!("this member {url}")).await;
         }
     }
 

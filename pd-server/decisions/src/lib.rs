@@ -3,3 +3,5 @@
 //! events in a model checker.
 //!
 //! This crate has no clock, randomness, I/O or wire types, and does not know how a step is carried out.
+
+pub mod leader;

@@ -178,7 +178,7 @@ impl Recorder {
 
         if let Some(cause) = cause {
             text = format!("{text}, because {}", cause.text);
-            if cause.is_failure() {
+            if cause.is_failure {
                 let length_ms = gap.map_or(0, |gap| gap.length_ms);
                 position.pauses.add(since_ms.unwrap_or_else(now_ms), length_ms, &cause.text);
             }

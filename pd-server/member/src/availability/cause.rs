@@ -5,8 +5,6 @@ use std::time::Duration;
 use proto::memberpb::{DelaysResponse, TransferMotive};
 use raft_core::STALL_LIMIT;
 
-use super::probation;
-
 /// A shorter freeze costs no lease.
 const FROZEN_MS_MIN: u64 = 200;
 /// A shorter wait for the disk costs neither the lease nor the leadership. The margin covers a write that was
@@ -21,8 +19,8 @@ pub struct Cause {
     /// When the former leader says that it lost its office, in ms since 1970. A successor that was frozen has
     /// noticed it too late.
     pub deposed_at_ms: Option<u64>,
-    /// The probation for the former leader. `None` if nothing has failed.
-    pub(super) probation: Option<Duration>,
+    /// Whether something has failed, unlike in a transfer that a user or a priority has asked for.
+    pub is_failure: bool,
 }
 
 /// What a member says about itself, or why it says nothing.
@@ -43,17 +41,12 @@ pub(super) enum Finding {
 pub(super) type Witness = (String, Finding);
 
 impl Cause {
-    /// Whether something has failed, unlike in a transfer that a user or a priority has asked for.
-    pub fn is_failure(&self) -> bool {
-        self.probation.is_some()
-    }
-
     pub(super) fn planned(text: String) -> Self {
-        Self { text, deposed_at_ms: None, probation: None }
+        Self { text, deposed_at_ms: None, is_failure: false }
     }
 
     fn failure(text: String) -> Self {
-        Self { probation: Some(probation::SHORTEST), ..Self::planned(text) }
+        Self { is_failure: true, ..Self::planned(text) }
     }
 
     /// The former leader has told this member to take over.
@@ -74,11 +67,7 @@ impl Cause {
                 Self::failure(format!("{former} could not be reached at its advertised URL"))
             }
             TransferMotive::SlowLink => Self::failure(format!("the network of {former} was slow")),
-            TransferMotive::CutOff => Self {
-                // Its peers cannot see when that ends.
-                probation: Some(probation::LONGEST),
-                ..Self::failure(format!("the network had cut clients off from {former}"))
-            },
+            TransferMotive::CutOff => Self::failure(format!("the network had cut clients off from {former}")),
             TransferMotive::Request if report.disk_full => {
                 Self::failure(format!("the disk of {former} was full"))
             }
@@ -189,7 +178,7 @@ mod tests {
         for (a, b, expected) in cases {
             let witnesses = [("a".to_owned(), a), ("b".to_owned(), b)];
             let cause = Cause::of_outage(&witnesses, Duration::from_millis(480), Duration::from_millis(2));
-            assert_eq!((cause.text.as_str(), cause.is_failure()), (expected, true));
+            assert_eq!((cause.text.as_str(), cause.is_failure), (expected, true));
         }
     }
 
@@ -212,7 +201,7 @@ mod tests {
         ];
         for (finding, text, is_failure) in cases {
             let cause = Cause::of_transfer(&("a".to_owned(), finding));
-            assert_eq!((cause.text.as_str(), cause.is_failure()), (text, is_failure));
+            assert_eq!((cause.text.as_str(), cause.is_failure), (text, is_failure));
         }
     }
 }

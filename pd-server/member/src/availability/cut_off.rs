@@ -1,16 +1,16 @@
-//! Moves leadership away from a member that its peers reach and its clients do not.
+//! The evidence that the peers of a leader reach it and its clients do not.
 //!
 //! Silence alone proves nothing, because all stores may be down. But clients that cannot reach their leader
-//! keep asking the followers for it. Leadership moves only if one follower hears more such hosts than the
-//! leader serves.
+//! keep asking the followers for it. A follower is the better leader only if it hears more such hosts than
+//! the leader serves.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::memberpb::SeekersRequest;
 use proto::memberpb::availability_client::AvailabilityClient;
-use proto::memberpb::{SeekersRequest, TransferMotive};
 use raft_core::BootTime;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
@@ -20,14 +20,10 @@ use super::Caller;
 use super::callers::SILENCE_S;
 use crate::MemberId;
 use crate::directory::calls::channel;
-use crate::membership::policy;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A follower that has not repeated its report for this long has no seekers any more.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
-/// After a member has given up leadership for this reason, it does not leave any clients again for this long,
-/// in case the evidence misleads.
-const REST: Duration = Duration::from_secs(300);
 
 /// Hosts that look for the leader at a follower and do not reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,10 +37,13 @@ pub(super) struct Seekers {
     reports: BTreeMap<MemberId, (Instant, Vec<IpAddr>)>,
     /// From when this member has led for long enough to know which hosts reach it.
     judges_from: Option<Instant>,
-    rests_until: Option<Instant>,
 }
 
 impl Seekers {
+    pub fn begin_term(&mut self, now: Instant) {
+        self.judges_from = Some(now + Duration::from_secs(SILENCE_S));
+    }
+
     pub fn report(&mut self, member: MemberId, hosts: Vec<IpAddr>, now: Instant) {
         self.reports.retain(|_, (at, _)| now - *at <= REPORT_AGE_MAX);
         self.reports.insert(member, (now, hosts));
@@ -78,36 +77,9 @@ impl Availability {
         Some(CutOff { follower: self.members.get(follower)?.name, hosts })
     }
 
-    fn better_leaders(&self) -> Vec<(MemberId, Vec<IpAddr>)> {
+    pub(super) fn better_leaders(&self) -> Vec<(MemberId, Vec<IpAddr>)> {
         let served = self.callers.active(BootTime::now());
         self.seekers.lock().better_leaders(&served, Instant::now())
-    }
-
-    /// A duty of the leader. Runs until it is dropped.
-    pub(crate) async fn follow_clients(self: &Arc<Self>) {
-        let seekers = &self.seekers;
-        seekers.lock().judges_from = Some(Instant::now() + Duration::from_secs(SILENCE_S));
-        loop {
-            sleep(REPORT_INTERVAL).await;
-            let has_clients = !self.callers.active(BootTime::now()).is_empty();
-            let rests = has_clients && seekers.lock().rests_until.is_some_and(|until| Instant::now() < until);
-            let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());
-            let is_fit = |id: MemberId| {
-                status.progress.iter().any(|p| p.id == id.0 && policy::is_fit_to_lead(p, &status, &unfit))
-            };
-            let better = self.better_leaders().into_iter().find(|(id, _)| !rests && is_fit(*id));
-            let Some((to, hosts)) = better else { continue };
-            let cause = format!(
-                "clients reach that member but not this leader (hosts: {}, such as {})",
-                hosts.len(),
-                hosts[0]
-            );
-            // This task is dropped during a transfer that succeeds.
-            seekers.lock().rests_until = Some(Instant::now() + REST);
-            if !self.transfer_for(TransferMotive::CutOff, Some(to), &cause).await {
-                seekers.lock().rests_until = None;
-            }
-        }
     }
 
     /// Tells the leader about the hosts that keep looking for it here. Runs until it is dropped.

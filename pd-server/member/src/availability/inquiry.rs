@@ -34,7 +34,7 @@ impl Availability {
 
     /// Why this leader gave no timestamps during `pause`.
     pub async fn cause_of_pause(&self, pause: Delay) -> Cause {
-        let (own, voters) = (self.members.own().id, self.status().conf_state.voters);
+        let (own, voters) = (self.members.own().id, self.membership.status().conf_state.voters);
         let others = voters.into_iter().map(MemberId).filter(|id| *id != own);
         let mut witnesses = self.ask_all([own].into_iter().chain(others), pause.began).await;
         // The lease is back without the members that do not respond, so they have not ended it.
@@ -68,7 +68,7 @@ impl Availability {
         // A leader that wins again, or that stepped down before it was missed, may itself have missed the
         // others.
         if former == own || deposed_ms > millis(BootTime::now().since(heard)) {
-            let voters = self.status().conf_state.voters.into_iter().map(MemberId);
+            let voters = self.membership.status().conf_state.voters.into_iter().map(MemberId);
             witnesses.extend(self.ask_all(voters.filter(|id| ![former, own].contains(id)), heard).await);
         }
         match witnesses.first() {

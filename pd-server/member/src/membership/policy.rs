@@ -1,7 +1,5 @@
-//! Decides which learners to promote, which members may be removed and which voter should lead. All functions
+//! Decides which learners to promote, which members may be removed and which could lead. All functions
 //! work on the leader's view of the group and have no side effects.
-
-use std::collections::BTreeMap;
 
 use raft_core::{BootTime, GroupStatus, Progress};
 
@@ -80,24 +78,6 @@ pub(crate) fn may_remove(status: &GroupStatus, id: MemberId, since: BootTime) ->
         return Err(NotRemovable::NoQuorum { left: left.len(), needed, silent });
     }
     Ok(())
-}
-
-/// The voter with the highest priority above the leader's own that could take over immediately.
-pub(crate) fn wanted_leader(
-    status: &GroupStatus,
-    unfit: &[u64],
-    priorities: &BTreeMap<MemberId, i32>,
-) -> Option<MemberId> {
-    let priority = |id: u64| priorities.get(&MemberId(id)).copied().unwrap_or_default();
-    let own = priority(status.id);
-    let wanted = able_to_lead(status, unfit).filter(|id| priority(*id) > own);
-    wanted.max_by_key(|id| (priority(*id), *id)).map(MemberId)
-}
-
-/// The other voters that could take over leadership immediately.
-pub(crate) fn able_to_lead(status: &GroupStatus, unfit: &[u64]) -> impl Iterator<Item = u64> {
-    let voters = status.progress.iter().filter(|p| status.conf_state.voters.contains(&p.id));
-    voters.filter(|p| is_fit_to_lead(p, status, unfit)).map(|p| p.id)
 }
 
 /// The learners that could swap places with the leader for a transfer of leadership: `to`, if that is a
@@ -275,22 +255,5 @@ mod tests {
         assert_eq!(demoted(&[1, 2, 3, 4], 4, 2), Some(2), "a third member leads");
         assert_eq!(demoted(&[1, 2, 3], 1, 2), None, "another member has joined");
         assert_eq!(demoted(&[1, 3], 1, 2), None, "the replaced member was removed");
-    }
-
-    #[test]
-    fn leadership_goes_to_the_highest_priority_that_can_take_it() {
-        let group = status(&[1, 2, 3], &[4], &[(2, 1_000, 10), (3, 1_000, 10), (4, 1_000, 10)]);
-        let wanted = |priorities: &[(u64, i32)]| {
-            let priorities = priorities.iter().map(|(id, n)| (MemberId(*id), *n)).collect();
-            wanted_leader(&group, &[], &priorities).map(|id| id.0)
-        };
-        assert_eq!(wanted(&[]), None);
-        assert_eq!(wanted(&[(1, 3), (2, 3)]), None, "as much is not more");
-        assert_eq!(wanted(&[(2, 1), (3, 2)]), Some(3));
-        assert_eq!(wanted(&[(1, -1)]), Some(3), "below nothing");
-        assert_eq!(wanted(&[(4, 9)]), None, "a learner does not lead");
-        assert_eq!(wanted_leader(&group, &[2], &BTreeMap::from([(MemberId(2), 9)])), None);
-        let far = status(&[1, 2], &[], &[(2, 1_000, 201)]);
-        assert_eq!(wanted_leader(&far, &[], &BTreeMap::from([(MemberId(2), 9)])), None);
     }
 }

@@ -5,3 +5,4 @@
 //! This crate has no clock, randomness, I/O or wire types, and does not know how a step is carried out.
 
 pub mod leader;
+pub mod start;

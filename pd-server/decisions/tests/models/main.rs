@@ -1,6 +1,7 @@
 //! Runs the state machines through every order of events in a small world. Each module states its assumptions.
 
 mod leader;
+mod start;
 
 use std::fmt::Debug;
 use std::hash::Hash;

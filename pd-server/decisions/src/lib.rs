@@ -6,3 +6,4 @@
 
 pub mod leader;
 pub mod start;
+pub mod switch;

@@ -2,6 +2,7 @@
 
 mod leader;
 mod start;
+mod switch;
 
 use std::fmt::Debug;
 use std::hash::Hash;

@@ -47,7 +47,7 @@ pub async fn state(pd: &Arc<Pd>) -> Result<Option<HandBack>, KvError> {
     };
     let read = move |kv: &Kv| {
         let switch = Switch::read(kv)?;
-        let old_members = switch.permit.as_ref().map_or(&switch.old_members, |permit| &permit.members);
+        let old_members = switch.permit.as_ref().map_or(&switch.old.members, |permit| &permit.members);
         let handed_back = match kv.phase() {
             Phase::HandedBack(record) if own.leadership.state().has_retired && has_returned_files => {
                 Some(HandedBack::clone(&record))
@@ -59,7 +59,7 @@ pub async fn state(pd: &Arc<Pd>) -> Result<Option<HandBack>, KvError> {
             member: named(own.members.own()),
             others: own.members.list().iter().filter(|it| it.id != own.members.own().id).map(named).collect(),
             has_old_group: has_old_group(&own, &switch),
-            keeps_etcd: switch.owns_keys,
+            keeps_etcd: switch.stage.old_etcd_has_keys(),
             is_sealed: own.migration.is_sealed(),
             old_urls: old_members.iter().filter_map(|member| member.client_urls.first().cloned()).collect(),
             obstacles: checks::obstacles(&own, &keys)?,
@@ -72,7 +72,9 @@ pub async fn state(pd: &Arc<Pd>) -> Result<Option<HandBack>, KvError> {
 
 /// Only this member's own old data can be seen from here.
 fn has_old_group(pd: &Pd, switch: &Switch) -> bool {
-    let Some(permit) = switch.permit.as_ref().filter(|_| !switch.owns_keys) else { return false };
+    let Some(permit) = switch.permit.as_ref().filter(|_| !switch.stage.old_etcd_has_keys()) else {
+        return false;
+    };
     let is_old = |name: &String| permit.members.iter().any(|old| old.name == *name);
     let has_lost_data = is_old(&pd.config.name)
         && !pd.migration.files.as_ref().is_some_and(|files| etcd_files::exists(&files.path));
@@ -83,8 +85,8 @@ fn has_old_group(pd: &Pd, switch: &Switch) -> bool {
 /// Stops this group for good. An error changes nothing that matters.
 pub async fn retire(pd: &Pd, writer: &Writer, request: HandBackRequest) -> Result<(), RetireError> {
     let switch = pd.migration.switch().await?;
-    let (keys, keeps_etcd) = (switch.keys.clone(), switch.owns_keys);
-    let is_old = |to: &NamedMember| switch.old_members.iter().any(|old| old.member_id.to_string() == to.id);
+    let (keys, keeps_etcd) = (switch.keys.clone(), switch.stage.old_etcd_has_keys());
+    let is_old = |to: &NamedMember| switch.old.members.iter().any(|old| old.member_id.to_string() == to.id);
     let is_replaced =
         |to: &NamedMember| pd.members.own().client_urls.iter().any(|url| to.client_urls.contains(url));
     if keeps_etcd && !request.to.iter().any(is_old) {

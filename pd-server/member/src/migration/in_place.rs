@@ -14,7 +14,7 @@ use futures::future::join_all;
 use pd_client::old_group::{Holder, OldGroup, Permit, RETURNED};
 use pd_kv::data_dir::{self, DataDir};
 use pd_kv::keys::{self, Keys};
-use pd_kv::state::{Phase, StateView};
+use pd_kv::state::StateView;
 use pd_records::config::{Config, InitialMember, ServerUrl};
 use prost::Message;
 use proto::pdpb::Member;
@@ -197,10 +197,7 @@ impl Replaced {
         waiting: &Waiting,
     ) -> Result<(), StartError> {
         let permit = match view.cluster_id() {
-            Some(_) if matches!(view.phase(), Phase::HandedBack(_)) => None,
-            Some(_) => {
-                Switch::read(view).ok().and_then(|it| it.permit.filter(|_| !it.old_members.is_empty()))
-            }
+            Some(_) => Switch::read(view).ok().and_then(|switch| switch.open_permit().cloned()),
             // In a copy of a running member, the state may lack all that the log has.
             None => self
                 .permit

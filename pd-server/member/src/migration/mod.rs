@@ -1,32 +1,10 @@
 //! Moves a cluster from tikv/pd to this group, and back.
 //!
-//! Two things move, one after the other: PD's own work, above all timestamps and IDs, and the keys of other
-//! programs in etcd.
-//!
-//! ```text
-//!                                             timestamps, IDs   keys
-//!   +-> tikv/pd serves                        tikv/pd           tikv/pd
-//!   |     | fence
-//!   +-- fenced                                nobody            tikv/pd
-//!   |     | copy of PD's records
-//!   |   Phase::OldEtcdServes -------------+   this group        tikv/pd
-//!   |     | seal or freeze, then import   |
-//!   |   Phase::Serving                    |   this group        this group
-//!   |     | hand-back                     |
-//!   +-- Phase::HandedBack <---------------+   nobody            nobody, or still tikv/pd
-//! ```
-//! Each arrow first takes something away from its owner, durably, and only then gives it to the other side:
-//!
-//! - The `fence` is a record in the old etcd that keeps tikv/pd from leading. A new leader serves only once
-//!   it has seen that the fence still stands, and the group stops for good if its `watch` finds it gone.
-//! - The keys move (`key_move`) when the old etcd can commit nothing more. In place, too many of its members
-//!   have sealed their files (`old_files`) for a quorum, and the newest of their logs has every acknowledged
-//!   write. After `--adopt`, the leader freezes it. Until then, all members pass calls for those keys on to
-//!   the old etcd (`old_etcd`).
-//! - A [hand-back](crate::hand_back) is one record, after which the state machine rejects every write.
-//!
-//! A member that gets no response concludes nothing from it. It waits, and its [`Progress`] says what for.
+//! [`pd_decisions::switch`] explains the stages and takes the decisions, and `duties` carries them out. Until
+//! the keys of other programs have moved, all members pass calls for them on to the old etcd (`old_etcd`). A
+//! member's [`Progress`] says what it waits for.
 
+mod duties;
 pub(crate) mod encryption;
 pub(crate) mod fence;
 pub(crate) mod in_place;
@@ -40,7 +18,6 @@ mod old_http;
 mod priorities;
 pub(crate) mod retirement;
 pub mod shadow;
-mod watch;
 
 use std::io;
 use std::sync::Arc;
@@ -50,6 +27,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pd_client::old_group::{OldGroup, Permit};
+pub use pd_decisions::switch::Trouble;
+use pd_decisions::switch::{Records, Stage};
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Compare, Kv, KvError, Op, Phase, StateView, Txn, Writer};
 use prost::Message;
@@ -110,57 +89,30 @@ impl Progress {
     }
 }
 
-/// Something about the old group for which an operator must act.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trouble {
-    /// The old etcd may own the keys but does not respond, and the leader lacks the files of these old
-    /// members.
-    Blocked { names: Vec<String>, is_in_place: bool },
-    /// The old etcd has no quorum, but these members still run it, and have writes that the leader lacks.
-    Survivors(Vec<String>),
-    /// These members of a frozen etcd are silent, but were not seen to stop, so a new leader would wait.
-    NotSeenToStop(Vec<String>),
-    /// The frozen etcd still runs at this URL.
-    Frozen(String),
-    /// The old etcd has a quorum at this URL, although the keys have moved.
-    TwoEtcds(String),
-    /// tikv/pd has the cluster again, and this member has missed the hand-back.
-    Returned,
-}
-
 /// The replicated records of a switch.
 pub(crate) struct Switch {
     pub keys: Keys,
     pub cluster_id: u64,
     /// Set for a switch in place.
     pub permit: Option<Permit>,
-    /// Whether the old etcd owns the keys of other programs.
-    pub owns_keys: bool,
-    /// The revision of the fence there, while it has members.
-    fence: i64,
-    /// The members of tikv/pd that may still run.
-    pub old_members: Vec<Member>,
-    /// See [`OldMembers::have_stopped`].
-    have_stopped: bool,
-    /// See [`OldMembers::stopped`].
-    stopped: Vec<u64>,
-    /// The record of those members.
+    pub stage: Stage,
+    pub old: OldMembers,
+    /// The stored form of `old`.
     listed: Option<bytes::Bytes>,
 }
 
 /// The record of the members of tikv/pd that may still run. Its fields may be added to but never changed.
 #[derive(Clone, PartialEq, Message)]
-struct OldMembers {
+pub(crate) struct OldMembers {
     #[prost(message, repeated, tag = "1")]
-    members: Vec<Member>,
+    pub members: Vec<Member>,
+    /// The revision of the fence.
     #[prost(int64, tag = "2")]
     fence: i64,
-    /// A leader has watched the fence of a frozen etcd until its members stopped. They cannot start again, so
-    /// it stands for good.
+    /// See [`Stage::Stopped`].
     #[prost(bool, tag = "3")]
     have_stopped: bool,
-    /// The IDs of the members that a leader has seen stop. Each counts on its own, because a machine that is
-    /// switched off afterwards looks like one behind a partition.
+    /// The IDs of the members that a leader has seen stop.
     #[prost(uint64, repeated, tag = "4")]
     stopped: Vec<u64>,
 }
@@ -170,17 +122,13 @@ impl Switch {
     pub(crate) fn read(kv: &StateView) -> Result<Self, KvError> {
         let cluster_id = kv.cluster_id().unwrap_or(0);
         let keys = Keys::new(cluster_id);
-        let damaged =
-            |error: &dyn std::fmt::Display| KvError::Storage(format!("a record of the switch: {error}"));
         let get = |key: bytes::Bytes| kv.get(&key).map(|record| record.map(|record| record.value));
-        let owning = get(keys.old_etcd())?
-            .map(|it| keys::decode_decimal(&it))
-            .transpose()
-            .map_err(|it| damaged(&it))?;
-        let permit = get(keys.switch_permit())?.map(Permit::decode).transpose().map_err(|it| damaged(&it))?;
+        let owning =
+            get(keys.old_etcd())?.map(|it| keys::decode_decimal(&it)).transpose().map_err(damaged)?;
+        let permit = get(keys.switch_permit())?.map(Permit::decode).transpose().map_err(damaged)?;
         let listed = get(keys.old_members())?;
-        let decoded = listed.clone().map(OldMembers::decode).transpose().map_err(|it| damaged(&it))?;
-        let OldMembers { members: old_members, fence, have_stopped, stopped } = match (&permit, owning) {
+        let decoded = listed.clone().map(OldMembers::decode).transpose().map_err(damaged)?;
+        let old = match (&permit, owning) {
             // Until the keys have moved, tikv/pd can return to any member.
             (Some(permit), Some(fence)) => OldMembers {
                 members: permit.members.clone(),
@@ -189,33 +137,27 @@ impl Switch {
             },
             _ => decoded.unwrap_or_default(),
         };
-        Ok(Self {
-            keys,
-            cluster_id,
-            permit,
-            owns_keys: owning.is_some(),
-            fence,
-            old_members,
-            have_stopped,
-            stopped,
-            listed,
-        })
+        let stage = Stage::of(Records {
+            has_permit: permit.is_some(),
+            old_etcd_has_keys: owning.is_some(),
+            has_old_members: !old.members.is_empty(),
+            have_stopped: old.have_stopped,
+            is_handed_back: matches!(kv.phase(), Phase::HandedBack(_)),
+        });
+        Ok(Self { keys, cluster_id, permit, stage, old, listed })
     }
 
-    /// The write that leaves these as the old members.
-    fn keep_old_members(&self, members: Vec<Member>) -> Op {
-        match members.is_empty() {
-            true => Op::delete(self.keys.old_members()),
-            false => Op::put(
-                self.keys.old_members(),
-                OldMembers {
-                    members,
-                    fence: self.fence,
-                    have_stopped: self.have_stopped,
-                    stopped: self.stopped.clone(),
-                }
-                .encode_to_vec(),
-            ),
+    /// The permit, while the members are being replaced.
+    fn open_permit(&self) -> Option<&Permit> {
+        self.permit.as_ref().filter(|_| matches!(self.stage, Stage::Replacing | Stage::Sealed))
+    }
+}
+
+impl OldMembers {
+    fn write(&self, keys: &Keys) -> Op {
+        match self.members.is_empty() {
+            true => Op::delete(keys.old_members()),
+            false => Op::put(keys.old_members(), self.encode_to_vec()),
         }
     }
 }
@@ -256,9 +198,9 @@ impl Migration {
         if !self.is_over.load(Relaxed)
             && let Ok(switch) = self.kv.read_for_display(DISPLAY_MAX, |kv| Switch::read(kv)).await
         {
-            self.is_over.store(switch.cluster_id != 0 && switch.old_members.is_empty(), Relaxed);
+            self.is_over.store(switch.cluster_id != 0 && switch.stage == Stage::Finished, Relaxed);
             *self.in_place.lock() =
-                switch.permit.map(|permit| (permit, switch.old_members)).unwrap_or_default();
+                switch.permit.map(|permit| (permit, switch.old.members)).unwrap_or_default();
         }
         let (permit, old_members) = self.in_place.lock().clone();
         let unreplaced = self.unreplaced(&old_members);
@@ -277,7 +219,7 @@ impl Migration {
     /// It does not wait, or could go on without a loss. The text is for the operator.
     pub fn accept_loss(&self) -> Result<(), String> {
         match &*self.trouble.lock() {
-            Some(Trouble::Blocked { .. } | Trouble::NotSeenToStop(_)) => {
+            Some(trouble) if trouble.allows_loss() => {
                 warn!("an operator has given up the members of tikv/pd that do not respond");
                 self.accepts_loss.store(true, Relaxed);
                 Ok(())
@@ -287,9 +229,7 @@ impl Migration {
                  to give them up",
                 names.join(", ")
             )),
-            Some(Trouble::Frozen(_) | Trouble::TwoEtcds(_) | Trouble::Returned) | None => {
-                Err("this member does not wait for the etcd of tikv/pd".to_owned())
-            }
+            Some(_) | None => Err("this member does not wait for the etcd of tikv/pd".to_owned()),
         }
     }
 
@@ -298,20 +238,38 @@ impl Migration {
     pub async fn forget(&self, writer: &Writer, name: &str) -> Result<bool, KvError> {
         loop {
             let switch = self.switch().await?;
-            let others = switch.old_members.iter().filter(|member| member.name != name).cloned().collect();
-            if switch.owns_keys || self.relist(writer, &switch, others).await? {
-                return Ok(!switch.owns_keys);
+            if switch.stage.old_etcd_has_keys() {
+                return Ok(false);
+            }
+            let mut others = switch.old.clone();
+            others.members.retain(|member| member.name != name);
+            if self.relist(writer, &switch, others).await? {
+                return Ok(true);
             }
         }
     }
 
-    /// Leaves these as the old members, unless their record has changed since it was read. Without any, a
-    /// switch in place is finished.
-    async fn relist(&self, writer: &Writer, switch: &Switch, members: Vec<Member>) -> Result<bool, KvError> {
-        let finishes = members.is_empty() && !switch.old_members.is_empty();
-        let txn = if finishes { self.apply_priorities(switch) } else { Txn::default() };
+    /// The writes that rename members in the permit, by which the way back finds their places. Each pair has
+    /// the old name and the new one.
+    pub(crate) async fn renames(&self, renamed: &[(String, String)]) -> Result<Txn, KvError> {
+        let read = |kv: &Kv| kv.get(&Keys::new(kv.cluster_id().unwrap_or(0)).switch_permit());
+        let Some(record) = self.kv.off_thread(read).await? else { return Ok(Txn::default()) };
+        let mut permit = Permit::decode(record.value.clone()).map_err(damaged)?;
+        for member in &mut permit.members {
+            if let Some((_, new)) = renamed.iter().find(|(old, _)| *old == member.name) {
+                member.name.clone_from(new);
+            }
+        }
+        let put = Op::put(record.key.clone(), permit.encode_to_vec());
+        Ok(Txn::of(vec![put]).when(Compare::value(record.key, record.value)))
+    }
+
+    /// Records the old members, unless their record has changed since it was read. Without any, a switch in
+    /// place is finished.
+    async fn relist(&self, writer: &Writer, switch: &Switch, old: OldMembers) -> Result<bool, KvError> {
+        let txn = if old.members.is_empty() { self.apply_priorities(switch) } else { Txn::default() };
         let unchanged = Compare::unchanged(switch.keys.old_members(), switch.listed.clone());
-        Ok(writer.txn(txn.then(switch.keep_old_members(members)).when(unchanged)).await?.succeeded)
+        Ok(writer.txn(txn.then(old.write(&switch.keys)).when(unchanged)).await?.succeeded)
     }
 
     /// Whether the etcd of tikv/pd owns the keys of other programs.
@@ -344,4 +302,8 @@ impl Migration {
         }
         *known = trouble;
     }
+}
+
+fn damaged(error: impl std::fmt::Display) -> KvError {
+    KvError::Storage(format!("a record of the switch: {error}"))
 }

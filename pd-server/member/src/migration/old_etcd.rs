@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::select_ok;
 use pd_client::old_group::OldGroup;
+use pd_decisions::switch::OldEtcd;
 use pd_kv::state::Phase;
 use proto::pdpb::Member;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,13 +19,6 @@ const FAVOURITE_MAX: Duration = Duration::from_millis(100);
 /// Longest time for which a client's call waits while no etcd serves. It covers the restart of a member.
 const HOLD_MAX: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
-/// A response of the old etcd.
-pub(super) struct Sighting {
-    pub old: OldGroup,
-    /// The revision of the fence, if there is one.
-    pub fence: Option<i64>,
-}
 
 impl Migration {
     /// The member of tikv/pd to which a call for the keys of other programs must go. `None` if this group
@@ -40,9 +34,9 @@ impl Migration {
         let find = async {
             loop {
                 if let Ok(switch) = self.switch().await
-                    && let Some(sighting) = self.reach(switch.cluster_id, &switch.old_members).await
+                    && let (_, Some(old)) = self.reach(switch.cluster_id, &switch.old.members).await
                 {
-                    return sighting.old;
+                    return old;
                 }
                 sleep(RETRY_PAUSE).await;
             }
@@ -65,13 +59,16 @@ impl Migration {
         }
     }
 
-    /// Asks these members once for a linearizable read.
-    pub(super) async fn reach(&self, cluster_id: u64, members: &[Member]) -> Option<Sighting> {
+    /// Asks these members once for a linearizable read of the fence. Also returns the one that has responded.
+    pub(super) async fn reach(&self, cluster_id: u64, members: &[Member]) -> (OldEtcd, Option<OldGroup>) {
         let (favourite, tls) = (self.reached.lock().clone(), self.members.directory().tls());
         let others_from = Instant::now() + if favourite.is_some() { FAVOURITE_MAX } else { Duration::ZERO };
         let read = async |old: Option<OldGroup>| {
             let old = old.ok_or(())?;
-            old.fence_revision().await.map(|fence| Sighting { old, fence }).map_err(drop)
+            old.fence_revision()
+                .await
+                .map(|fence| (fence.map_or(OldEtcd::Unfenced, OldEtcd::Fenced), old))
+                .map_err(drop)
         };
         let others = members.iter().map(|member| {
             let later = async move {
@@ -81,8 +78,8 @@ impl Migration {
             later.boxed()
         });
         let first = timeout(READ_MAX, select_ok(others.chain([read(favourite).boxed()]))).await;
-        let sighting = first.ok().and_then(Result::ok).map(|(sighting, _)| sighting);
-        *self.reached.lock() = sighting.as_ref().map(|sighting| sighting.old.clone());
-        sighting
+        let (fence, old) = first.ok().and_then(Result::ok).map(|(response, _)| response).unzip();
+        self.reached.lock().clone_from(&old);
+        (fence.unwrap_or(OldEtcd::Silent), old)
     }
 }

@@ -4,9 +4,8 @@
 //! Before that, the leader reads the last writes of the old etcd from them. A hand-back in place writes the
 //! state into them, and removes the seal.
 //!
-//! Until the seal, the first replaced member has a guard in its place. A tikv/pd that was put back there would
-//! look healthy, although the fence keeps all its members from leading. The guard only makes it exit with the
-//! way out. Unlike the seal, it proves nothing, so it may be removed at any time.
+//! Until the seal, the first replaced member has a guard in its place. Unlike the seal, the guard proves
+//! nothing, so it may be removed at any time.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,9 +14,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use api::{EtcdLog, HandedBack};
+use api::EtcdLog;
 use etcd_files::{Contents, Log};
 use parking_lot::Mutex;
+use pd_decisions::switch::{FileAction, Owner};
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Kv, Phase, StateView};
 use proto::memberpb::old_files_client::OldFilesClient;
@@ -162,13 +162,8 @@ impl OldFiles {
 
     /// Gives the files back after a hand-back to the old group. Those of a group that another tikv/pd
     /// replaces stay sealed.
-    fn give_back(
-        &self,
-        state: &mut FilesState,
-        kv: &Kv,
-        record: &HandedBack,
-        own: &crate::Members,
-    ) -> io::Result<()> {
+    fn give_back(&self, state: &mut FilesState, kv: &Kv, own: &crate::Members) -> io::Result<()> {
+        let Phase::HandedBack(record) = kv.phase() else { return Ok(()) };
         if let Some(EtcdLog { cluster_id, term, index }) = record.etcd_log.clone()
             && (etcd_files::exists(&self.path) || sealed_for(&self.path).is_some())
         {
@@ -225,13 +220,16 @@ impl Migration {
 
     pub(super) async fn adjust(&self, files: &Arc<OldFiles>) -> io::Result<()> {
         let (kv, members) = (self.kv.clone(), self.members.clone());
-        let adjust = move |files: &OldFiles, state: &mut FilesState| match kv.cluster_id().map(|_| kv.phase())
-        {
-            _ if state.is_returned => Ok(()),
-            Some(Phase::OldEtcdServes) if !members.directory().joins() => files.guard(state),
-            None | Some(Phase::OldEtcdServes) => Ok(()),
-            Some(Phase::Serving) => files.seal(),
-            Some(Phase::HandedBack(record)) => files.give_back(state, &kv, &record, &members),
+        let adjust = move |files: &OldFiles, state: &mut FilesState| {
+            if state.is_returned || kv.cluster_id().is_none() {
+                return Ok(());
+            }
+            match owner(&kv.phase()).file_action(!members.directory().joins()) {
+                None => Ok(()),
+                Some(FileAction::Guard) => files.guard(state),
+                Some(FileAction::Seal) => files.seal(),
+                Some(FileAction::GiveBack) => files.give_back(state, &kv, &members),
+            }
         };
         files.with(adjust).await
     }
@@ -243,17 +241,16 @@ impl Migration {
         let _ = files.with(|files, _| if files.has_guard() { files.unseal() } else { Ok(()) }).await;
     }
 
-    /// Notices a hand-back that this member has missed. Its group may never have a leader again, so it asks
-    /// the old one.
     async fn look_for_missed_hand_back(&self, files: &Arc<OldFiles>, leadership: &Leadership) {
-        let has_leader = || leadership.is_leading() || leadership.hears_leader();
         loop {
             sleep(RETRY_PAUSE).await;
-            if has_leader() || matches!(self.kv.phase(), Phase::HandedBack(_)) {
+            let has_leader = leadership.is_leading() || leadership.hears_leader();
+            let has_missed = |old_etcd| owner(&self.kv.phase()).has_missed_hand_back(has_leader, old_etcd);
+            if has_missed(None) == Ok(false) {
                 continue;
             }
             let Ok(Switch { cluster_id, permit: Some(permit), .. }) = self.switch().await else { continue };
-            if self.reach(cluster_id, &permit.members).await.is_none_or(|sighting| sighting.fence.is_some()) {
+            if has_missed(Some(self.reach(cluster_id, &permit.members).await.0)) != Ok(true) {
                 continue;
             }
             self.report(Some(Trouble::Returned));
@@ -269,6 +266,14 @@ impl Migration {
                 warn!(path = %files.path.display(), %error, "cannot return the files of tikv/pd");
             }
         }
+    }
+}
+
+fn owner(phase: &Phase) -> Owner {
+    match phase {
+        Phase::OldEtcdServes => Owner::OldEtcd,
+        Phase::Serving => Owner::ThisGroup,
+        Phase::HandedBack(_) => Owner::HandedBack,
     }
 }
 

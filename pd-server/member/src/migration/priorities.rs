@@ -11,7 +11,7 @@ use crate::directory::member_records;
 impl Migration {
     /// The priorities other than 0, by name. One that was set in this group overrides one that still waits.
     pub(crate) fn priorities(&self, switch: &Switch) -> BTreeMap<String, i32> {
-        let permit = switch.permit.iter().filter(|_| !switch.old_members.is_empty());
+        let permit = switch.open_permit().into_iter();
         let waiting = permit.flat_map(|it| &it.members).map(|old| (old.name.clone(), old.leader_priority));
         let own = self.members.directory().member_records().members.into_values();
         let own = own.map(|known| (known.member.name, known.leader_priority));

@@ -52,7 +52,7 @@ pub(super) async fn abandon(writer: &Writer, members: &Members, switch: &Switch)
         id: old.member_id.to_string(),
         client_urls: old.client_urls.clone(),
     };
-    let to = switch.old_members.iter().map(successor).collect();
+    let to = switch.old.members.iter().map(successor).collect();
     let record = HandedBack {
         leader: named(members.own()),
         to,

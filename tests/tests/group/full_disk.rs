@@ -96,6 +96,12 @@ async fn a_store_with_a_full_disk_goes_on_once_there_is_room() -> Result<()> {
     // space, too.
     disk.fill()?;
     again(|| client.put("key".to_string(), "on the reserve".to_string())).await?;
+    // The write may have fitted into the log's file, and then the store frees its reserve a moment later.
+    eventually("the reserve is freed", TIMEOUT, async || {
+        ensure!(cluster.stores()[0].process().log_text()?.contains("the reserve is in use"));
+        Ok(())
+    })
+    .await?;
     disk.fill()?;
     let waits = {
         let client = client.clone();

@@ -151,7 +151,8 @@ struct RecordedRead {
     request: Option<Value>,
     /// Fields that depend on the time or on the leader are left out.
     response: Value,
-    /// Set if the response holds for one source only. A snapshot has no members, leases, routes or history.
+    /// Set if the response holds for one source only. A snapshot has no members, leases, routes or history,
+    /// and its restore raises the transaction safe point.
     only: Option<Source>,
 }
 

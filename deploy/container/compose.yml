@@ -4,10 +4,9 @@
 # (The minimal image does as well: see the Containerfile.) The page is at http://127.0.0.1:2379/dashboard then.
 x-pd: &pd
   image: pd-rs:1.1.0
-  # Docker restarts a process after any exit code but 0, and cannot make exceptions. A process that ends with 78 (a directory of
-  # another group, a member that was removed) does so at each start, and is restarted for ever. `docker compose ps` and the log
-  # show this.
-  restart: on-failure
+  # With `on-failure`, nothing would start after a restart of Docker or of the machine. Docker makes no exception for exit
+  # codes, so a member that exits with 78, such as one that was removed, is restarted until you stop it.
+  restart: unless-stopped
   stop_grace_period: 10s
   user: "65532:65532"
   read_only: true
@@ -17,7 +16,7 @@ x-pd: &pd
 x-store: &store
   image: pd-rs:1.1.0
   entrypoint: [/store]
-  restart: on-failure
+  restart: unless-stopped
   stop_grace_period: 30s
   user: "65532:65532"
   read_only: true

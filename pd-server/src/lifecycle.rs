@@ -65,8 +65,9 @@ pub async fn serve(
     let pd = tokio::select! {
         pd = Box::pin(Pd::start_reporting(config, WallClock::default(), &waiting)) => Arc::new(pd?),
         signal = &mut asked_to_stop => {
-            info!(signal = signal?, "stopped before joining the group");
-            return Ok(None);
+            let signal = signal?;
+            info!(signal, "stopped before joining the group");
+            return outcome_of(signal);
         }
     };
     begun.cancel();
@@ -75,7 +76,7 @@ pub async fn serve(
     let stop = CancellationToken::new();
     let mut serving = tokio::spawn(server::run(Arc::clone(&pd), listeners, stop.clone()));
     let mut membership_end = std::pin::pin!(pd.members.membership_end());
-    let mut farewell = None;
+    let (mut farewell, mut stopped_by) = (None, None);
     let served = tokio::select! {
         served = &mut serving => served,
         reported = &mut membership_end => {
@@ -88,7 +89,8 @@ pub async fn serve(
             timeout(STOP_MAX, &mut serving).await.unwrap_or(Ok(Ok(())))
         }
         signal = &mut asked_to_stop => {
-            info!(signal = signal?, "stopping");
+            stopped_by = Some(signal?);
+            info!(signal = stopped_by, "stopping");
             pd.leadership.resign().await;
             stop.cancel();
             match timeout(STOP_MAX, &mut serving).await {
@@ -110,7 +112,14 @@ pub async fn serve(
     sleep(promised).await;
 
     served.context("the server's task failed")??;
-    outcome(farewell)
+    stopped_by.map_or_else(|| outcome(farewell), outcome_of)
+}
+
+/// Nobody sends SIGHUP to stop a service for good, so it counts as a failure, after which a supervisor restarts
+/// the member. tikv/pd does the same.
+fn outcome_of(signal: &str) -> anyhow::Result<Option<String>> {
+    anyhow::ensure!(signal != "SIGHUP", "stopped by SIGHUP");
+    Ok(None)
 }
 
 /// The result of [`serve`] for a member that has stopped. `farewell` is set if its membership has ended.

@@ -9,7 +9,7 @@
 //! state/       the replicated state
 //! DR_STATE     the state of two data centres, for people
 //! FORCED       `--force-new-cluster` has been followed or rejected, and is now ignored
-//! SUPERSEDED   why this member must not start: a recovered group has taken the place of its own
+//! SUPERSEDED   why this member must not start: its group has given way to another
 //! member/wal/  a seal that keeps tikv/pd out; start scripts of deployment tools look for the directory
 //! ```
 //! The member's Raft ID is chosen at random when the directory is created, together with the directory's
@@ -89,9 +89,12 @@ pub enum DataDirError {
         path.display()
     )]
     Broken { path: PathBuf, reason: String },
-    #[error("data directory {} belongs to member {owner}, not to {asked}; start with --name {owner}, or choose \
-         another --data-dir", path.display())]
-    OtherName { path: PathBuf, owner: String, asked: String },
+    #[error(
+        "data directory {} belongs to member {owner}, which cannot become {asked}, because {reason}; start with \
+         --name {owner}, or choose another --data-dir",
+        path.display()
+    )]
+    OtherName { path: PathBuf, owner: String, asked: String, reason: &'static str },
     #[error(
         "data directory {} belongs to member {name}, which was removed from its group for good; to add a member \
          again, start it with an empty --data-dir and --join",
@@ -122,7 +125,7 @@ pub enum DataDirError {
     LogLost { path: PathBuf, name: String },
     #[error(
         "{reason}, so this member must not serve. To add it to that group, start it with an empty --data-dir and \
-         --join. If the recovery was a mistake, stop that group and delete {}",
+         --join. If this member should continue instead, stop that group and delete {}",
         path.display()
     )]
     Superseded { path: PathBuf, reason: String },
@@ -171,7 +174,7 @@ pub struct MemberRecord {
     /// The log lacks entries that this member had acknowledged, so it must never take part again (rule 3).
     #[serde(default, skip_serializing_if = "is_false")]
     pub entries_lost: bool,
-    /// `--force-new-cluster` has begun to change the log, so the next start must finish its work.
+    /// `--force-new-cluster` has begun to change the log, so this member cannot return to its group.
     #[serde(default, skip_serializing_if = "is_false")]
     pub forcing: bool,
     /// Versions without encryption reject a record with this field.
@@ -225,7 +228,7 @@ impl DataDir {
         !path.join(RECORD).exists()
     }
 
-    /// Opens or creates the directory for the member with this name.
+    /// Opens the directory, or creates it for a member with this name.
     pub fn open(path: &Path, name: &str) -> Result<Self, DataDirError> {
         Self::open_with(path, name, &Encryption::default())
     }
@@ -249,18 +252,8 @@ impl DataDir {
             }
             Err(error) => return Err(unusable(error)),
         };
-        if record.name != name {
-            return Err(DataDirError::OtherName {
-                path: path.to_path_buf(),
-                owner: record.name,
-                asked: name.to_owned(),
-            });
-        }
         if record.removed {
             return Err(DataDirError::Removed { path: path.to_path_buf(), name: record.name });
-        }
-        if let Ok(reason) = fs::read_to_string(path.join(SUPERSEDED)) {
-            return Err(DataDirError::Superseded { path: path.join(SUPERSEDED), reason });
         }
         if record.entries_lost {
             return Err(DataDirError::EntriesLost {
@@ -300,6 +293,10 @@ impl DataDir {
     /// Durably saves that this member joins a running group.
     pub fn begin_to_join(&self) -> io::Result<()> {
         self.keep(|record| record.joins = true)
+    }
+
+    pub fn rename(&self, name: &str) -> io::Result<()> {
+        self.keep(|record| name.clone_into(&mut record.name))
     }
 
     /// Durably saves that this member was removed.
@@ -420,8 +417,10 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
         |error: io::Error| DataDirError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
     for entry in fs::read_dir(path).map_err(unusable)? {
         let name = entry.map_err(unusable)?.file_name();
-        // `lost+found` exists in the root directory of some file systems.
-        if ![LOCK, RECORD_DRAFT, api::RESTORED_FILE, "lost+found"].iter().any(|known| name == *known) {
+        // Some file systems put `lost+found` or hidden entries, such as `.snapshot`, into each new volume.
+        let is_known =
+            [LOCK, RECORD_DRAFT, api::RESTORED_FILE, "lost+found"].iter().any(|known| name == *known);
+        if !is_known && !name.as_encoded_bytes().starts_with(b".") {
             let found = name.to_string_lossy().into_owned();
             return Err(DataDirError::Foreign { path: path.to_path_buf(), found });
         }
@@ -527,8 +526,6 @@ mod tests {
             "{in_use}"
         );
         drop(held);
-        let other = refusal(&path, "pd2");
-        assert!(other.contains("belongs to member pd1, not to pd2"), "{other}");
 
         fs::write(path.join(RECORD), "{\"format\": 1, ").unwrap();
         let broken = refusal(&path, "pd1");
@@ -545,6 +542,9 @@ mod tests {
         fs::create_dir_all(foreign.join("member")).unwrap();
         let refused = refusal(&foreign, "pd1");
         assert!(refused.contains("contains member but no member.json"), "{refused}");
+
+        fs::rename(foreign.join("member"), foreign.join(".snapshot")).unwrap();
+        DataDir::open(&foreign, "pd1").unwrap();
 
         let file = dir.path().join("file");
         fs::write(&file, "").unwrap();

@@ -123,9 +123,10 @@ pub fn resource_group_of(key: &[u8]) -> Option<(Option<u32>, String)> {
     Some((Some(id.parse().ok()?), name.to_owned()))
 }
 
-/// True for records of current and removed members, in any cluster.
+/// True for records of current and removed members, and of a recovery, in any cluster.
 pub(crate) fn is_about_members(key: &[u8]) -> bool {
-    path(key).is_some_and(|path| path.starts_with(b"member/") || path.starts_with(b"removed_member/"))
+    let roots: [&[u8]; 3] = [b"member/", b"removed_member/", b"recovery/"];
+    path(key).is_some_and(|path| roots.iter().any(|root| path.starts_with(root)))
 }
 
 /// True for the replicated configuration, its record, limits of calls, and the users, in any cluster. Also
@@ -733,7 +734,9 @@ mod tests {
     #[test]
     fn keys_of_members_are_recognized() {
         let keys = Keys::new(u64::MAX);
-        for about in [keys.member(1), keys.member_leader_priority(1), keys.removed_member(1)] {
+        for about in
+            [keys.member(1), keys.member_leader_priority(1), keys.removed_member(1), keys.provisional()]
+        {
             assert!(is_about_members(&about), "{about:?}");
         }
         for other in

@@ -46,6 +46,7 @@ pub use listen::bind;
 pub use membership::change_error::MemberChangeError;
 pub use membership::changes::Membership;
 pub use membership::service::ClusterService;
+pub use other_group::OtherGroups;
 pub use pd_kv::data_dir::{DataDirError, MemberId};
 use serde::Serialize;
 pub use start_error::{OtherClusters, StartError};

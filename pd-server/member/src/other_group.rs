@@ -1,99 +1,211 @@
-//! Keeps two groups from serving one cluster after a recovery.
-//!
-//! The new group never tells anybody to stop by itself, because it may be a rehearsal. An old member stops
-//! when it greets one of its fellows, and the new group responds at that URL instead. Everywhere else, a
-//! second group is only reported.
+//! Keeps two groups from serving one cluster after a recovery. [`pd_decisions::start`] decides which one gives
+//! way.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use pd_kv::restore::RestoredSnapshot;
-use pd_records::address;
-use pd_records::config::Config;
+use parking_lot::Mutex;
+use pd_decisions::start::{LogEnd, Objection, Sighting, Standing};
+use pd_kv::PD_GROUP;
+use pd_kv::state::{Op, Txn};
+use proto::memberpb::recovery_client::RecoveryClient;
+use proto::memberpb::recovery_server::Recovery;
+use proto::memberpb::{StandingRequest, StandingResponse};
 use tls::Tls;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Request, Response, Status};
+use tracing::info;
 
-use crate::directory::calls::{ProbeResult, leader, who_responds};
-use crate::directory::member_records::parse_member;
-use crate::{Member, MemberId, Membership, StartError};
+use crate::directory::calls::{ProbeResult, WHO_MAX, channel, get_members, leader_in, who_responds};
+use crate::directory::succession::Succession;
+use crate::leadership::NotLeader;
+use crate::{ClusterService, Member, MemberId, Membership};
+
+/// The client port says this during a forced recovery, by which members with the flag recognize each other.
+pub(crate) const PREPARING: &str = "preparing to continue alone";
 
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
+/// The pause while the group is provisional. Returning members need longer to elect a leader.
+const PROVISIONAL_PAUSE: Duration = Duration::from_millis(250);
 
-/// A member of this cluster, in whichever group.
-pub(crate) struct Running {
-    pub id: MemberId,
-    pub url: String,
+/// The leader's watch for other groups of its cluster.
+pub struct OtherGroups {
+    membership: Membership,
+    second_group: Mutex<Option<String>>,
+    /// Keeps a store's report from confirming this group while it gives way.
+    deciding: tokio::sync::Mutex<()>,
 }
 
-impl Membership {
-    /// Looks for strangers with this cluster's ID at the URLs of former and of silent members, until dropped.
-    pub(crate) async fn search_second_group(&self) {
-        let directory = self.members.directory();
-        loop {
-            let silent =
-                directory.others().into_values().filter(|it| self.members.healthy(it.id) != Some(true));
-            let former = directory.member_records().predecessor.unwrap_or_default().members;
-            let places: Vec<Member> = silent.chain(former).collect();
-            let found = running(directory.tls(), &places, self.kv().cluster_id().unwrap_or(0)).await;
-
-            let records = directory.member_records();
-            let stranger = found.into_iter().find(|it| !records.has_ever_had(it.id));
-            *directory.second_group.lock() = stranger.map(|it| it.url);
-            sleep(SEARCH_PAUSE).await;
-        }
+impl OtherGroups {
+    pub(crate) fn new(membership: Membership) -> Self {
+        Self { membership, second_group: Mutex::default(), deciding: tokio::sync::Mutex::default() }
     }
 
     /// A URL at which this leader has found another group with the same cluster ID.
     pub fn second_group(&self) -> Option<String> {
-        self.members.directory().second_group.lock().clone()
+        self.second_group.lock().clone()
+    }
+
+    /// Call it before a store gets the response to its heartbeat. The first one ends a provisional recovery.
+    pub async fn handle_store_report(&self) -> Result<(), NotLeader> {
+        let directory = self.membership.members().directory();
+        if directory.standing().provisional.is_some() {
+            let _deciding = self.deciding.lock().await;
+            let (term, keys) = self.membership.lead().await.map_err(|_| NotLeader)?;
+            if self.membership.members().ended_membership().is_some() {
+                return Err(NotLeader);
+            }
+            let confirm = Txn::of(vec![Op::delete(keys.provisional())]);
+            self.membership.kv().writer(term).txn(confirm).await.map_err(|_| NotLeader)?;
+            directory.reload_off_thread().await;
+            info!("a store has reported to this group, so its recovery is final");
+        }
+        directory.set_serves_stores();
+        Ok(())
+    }
+
+    /// Returns if this leader may serve. Otherwise the process is ending.
+    pub(crate) async fn check_before_serving(&self) {
+        let directory = self.membership.members().directory();
+        directory.reload_off_thread().await;
+        if directory.standing().is_in_doubt() {
+            self.look_around().await;
+        }
+        if self.membership.members().ended_membership().is_some() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// A duty of the leader. Runs until it is dropped.
+    pub(crate) async fn watch(&self) {
+        loop {
+            self.look_around().await;
+            let is_in_doubt = self.membership.members().directory().standing().is_in_doubt();
+            sleep(if is_in_doubt { PROVISIONAL_PAUSE } else { SEARCH_PAUSE }).await;
+        }
+    }
+
+    /// Looks at the URLs of lost and of silent members.
+    async fn look_around(&self) {
+        let (members, cluster_id) =
+            (self.membership.members(), self.membership.kv().cluster_id().unwrap_or(0));
+        let directory = members.directory();
+        let Succession { lost_members, .. } = directory.member_records().succession;
+        let silent = directory.others().into_values().filter(|it| members.healthy(it.id) != Some(true));
+        let places: Vec<Member> = lost_members.iter().cloned().chain(silent).collect();
+
+        // The records do not say which of the lost members had a vote.
+        let votes = |id: MemberId| lost_members.iter().any(|it| it.id == id).then_some(true);
+        let is_own = |id: MemberId| directory.member_records().has_ever_had(id);
+        let sightings = look(directory.tls(), &places, cluster_id, is_own, votes).await;
+        let is_other = |it: &Sighting| matches!(it, Sighting::Fellow { .. } | Sighting::Stranger(_));
+        *self.second_group.lock() =
+            sightings.iter().position(is_other).map(|at| url_of(&places[at]).to_owned());
+
+        let _deciding = self.deciding.lock().await;
+        let standing = directory.standing();
+        if let Some(objection) = standing.objection(lost_members.len(), &sightings) {
+            let prefix =
+                standing.provisional.map_or("", |_| "no store has reported since the recovery, and ");
+            directory.give_way(format!("{prefix}{}", describe(objection, &places)));
+        }
     }
 }
 
-/// Rejects a restore at the URL of a member whose group still serves.
-pub(crate) async fn check_restore(config: &Config, snapshot: &RestoredSnapshot) -> Result<(), StartError> {
-    let members = members_in(snapshot);
-    let is_own = |url: &&String| {
-        let mut own = config.advertise_peer_urls.iter().chain(&config.peer_urls);
-        own.any(|own| address::is_same(&own.to_string(), url))
+/// Finds out who responds at the URLs of these members. `votes` knows the members of the lost group.
+pub(crate) async fn look(
+    tls: &Tls,
+    places: &[Member],
+    cluster_id: u64,
+    is_own: impl Fn(MemberId) -> bool,
+    votes: impl Fn(MemberId) -> Option<bool>,
+) -> Vec<Sighting> {
+    let ask = async |place: &Member| {
+        let client_url = place.client_urls.first().map_or("", String::as_str);
+        let standing = async { timeout(WHO_MAX, standing_at(tls, url_of(place))).await.ok().flatten() };
+        let members = async { timeout(WHO_MAX, get_members(tls, place)).await.ok() };
+        let (standing, at_client_url, members) =
+            tokio::join!(standing, who_responds(tls, client_url), members);
+        (standing.or_else(|| only_ids(at_client_url)), members)
     };
-    let Some(url) = members.iter().flat_map(|it| &it.peer_urls).find(is_own) else { return Ok(()) };
-    match leader(&config.tls, &members, snapshot.cluster_id).await {
-        Some(leader) => Err(StartError::GroupStillServes { leader, url: url.clone() }),
-        None => Ok(()),
-    }
-}
 
-/// Keeps the restored group from stopping one that still serves. Its URL may be another name for that of a
-/// member, or belong to one that has joined since the snapshot.
-pub(crate) async fn note_rehearsal(tls: &Tls, snapshot: &mut RestoredSnapshot) {
-    if !snapshot.is_of_survivor && leader(tls, &members_in(snapshot), snapshot.cluster_id).await.is_some() {
-        snapshot.mark_rehearsal();
-    }
-}
+    let mut seen = BTreeSet::new();
+    let responses = join_all(Vec::from_iter(places.iter().map(ask))).await;
+    let sighting = |(found, members): (Option<StandingResponse>, Option<Result<_, String>>)| {
+        if matches!(&members, Some(Err(error)) if error.contains(PREPARING)) {
+            return Sighting::Preparing;
+        }
+        let is_new = |it: &StandingResponse| !is_own(MemberId(it.member_id)) && seen.insert(it.member_id);
+        let Some(found) = found.filter(is_new) else { return Sighting::Nobody };
 
-fn members_in(snapshot: &RestoredSnapshot) -> Vec<Member> {
-    snapshot.members.iter().filter_map(|it| parse_member(it)).collect()
-}
-
-/// Asks who responds for this cluster at the URLs of these members.
-pub(crate) async fn running(tls: &Tls, members: &[Member], cluster_id: u64) -> Vec<Running> {
-    let urls = members.iter().flat_map(|it| it.client_urls.first().into_iter().chain(it.peer_urls.first()));
-    let asked: Vec<_> = urls.map(|url| running_at(tls, url, cluster_id)).collect();
-    join_all(asked).await.into_iter().flatten().collect()
-}
-
-/// The URL of one of these members at which a new one responds that has not yet restored its cluster.
-pub(crate) async fn starting<'a>(tls: &Tls, members: &'a [Member]) -> Option<&'a String> {
-    let urls = Vec::from_iter(members.iter().filter_map(|it| it.client_urls.first()));
-    let responses = join_all(Vec::from_iter(urls.iter().map(|url| who_responds(tls, url)))).await;
-    let is_new = |response: &ProbeResult| match response {
-        ProbeResult::Member { id, cluster: 0 } => members.iter().all(|it| it.id != *id),
-        _ => false,
+        let log_end = LogEnd { term: found.last_term, index: found.last_index };
+        let knows_leader = members.and_then(|it| leader_in(it.ok()?, cluster_id)).is_some();
+        match votes(MemberId(found.member_id)) {
+            // After a power cut, its state may lack the cluster ID that its log has.
+            Some(votes) => Sighting::Fellow { votes, knows_leader, log_end },
+            None if found.cluster_id == 0 => Sighting::Starting,
+            None if found.cluster_id != cluster_id => Sighting::Nobody,
+            None => Sighting::Stranger(Standing {
+                recovered_ms: found.recovered_ms,
+                provisional: found.is_provisional.then_some(log_end),
+                is_rehearsal: found.is_rehearsal,
+            }),
+        }
     };
-    urls.into_iter().zip(responses).find_map(|(url, response)| is_new(&response).then_some(url))
+    responses.into_iter().map(sighting).collect()
 }
 
-async fn running_at(tls: &Tls, url: &str, cluster_id: u64) -> Option<Running> {
-    let ProbeResult::Member { id, cluster } = who_responds(tls, url).await else { return None };
-    (cluster == cluster_id).then(|| Running { id, url: url.to_owned() })
+async fn standing_at(tls: &Tls, peer_url: &str) -> Option<StandingResponse> {
+    match RecoveryClient::new(channel(tls, peer_url).await.ok()?).get_standing(StandingRequest {}).await {
+        Ok(response) => Some(response.into_inner()),
+        Err(status) if status.code() == Code::Unimplemented => only_ids(who_responds(tls, peer_url).await),
+        Err(_) => None,
+    }
+}
+
+/// What versions up to 1.1 tell about themselves.
+fn only_ids(probed: ProbeResult) -> Option<StandingResponse> {
+    let ProbeResult::Member { id, cluster } = probed else { return None };
+    Some(StandingResponse { cluster_id: cluster, member_id: id.0, ..StandingResponse::default() })
+}
+
+/// What speaks against a recovery, after a look at these places.
+pub(crate) fn describe(objection: Objection, places: &[Member]) -> String {
+    match objection {
+        Objection::SwitchUnderWay => "a switch from or to tikv/pd is under way".to_owned(),
+        Objection::NoCluster => "this member knows no store, so it has no cluster to continue".to_owned(),
+        Objection::Continued(at) => {
+            format!("the cluster has already been continued at {}", url_of(&places[at]))
+        }
+        Objection::Starting(at) => format!("a new member is starting at {}", url_of(&places[at])),
+        Objection::FlagToo(at) => format!("{} has the flag too", places[at].name),
+        Objection::Leader(at) => format!("the group of {} has a leader", places[at].name),
+        Objection::Majority => "a majority of the old group is running".to_owned(),
+        Objection::Newer(at) => format!("member {} is running with a newer state", places[at].name),
+    }
+}
+
+fn url_of(member: &Member) -> &str {
+    member.peer_urls.first().map_or("", String::as_str)
+}
+
+#[tonic::async_trait]
+impl Recovery for ClusterService {
+    async fn get_standing(&self, _: Request<StandingRequest>) -> Result<Response<StandingResponse>, Status> {
+        let membership = self.membership()?;
+        let log = membership.leadership().raft().survivor_state(PD_GROUP).await.unwrap_or_default();
+        let Standing { recovered_ms, provisional, is_rehearsal } =
+            membership.members().directory().standing();
+        let log_end = provisional.unwrap_or(LogEnd { term: log.last_term, index: log.last_index });
+        Ok(Response::new(StandingResponse {
+            cluster_id: membership.kv().cluster_id().unwrap_or(0),
+            member_id: membership.members().own().id.0,
+            last_term: log_end.term,
+            last_index: log_end.index,
+            recovered_ms,
+            is_provisional: provisional.is_some(),
+            is_rehearsal,
+        }))
+    }
 }

@@ -1,7 +1,6 @@
 //! One member of the placement driver. Its parts are built in the order of their dependencies.
 
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,9 +9,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
 use pd_kv::data_dir::DataDir;
-use pd_kv::keys::{self, Keys};
-use pd_kv::restore::RestoredSnapshot;
-use pd_kv::state::{Kv, Revision, StateView};
+use pd_kv::state::{Kv, Revision};
 use pd_kv::term::Term;
 use pd_limits::{Limits, SideRuntime};
 use pd_records::config::{Config, ReplicatedConfig};
@@ -21,6 +18,7 @@ use pd_records::ids::Ids;
 use pd_records::placement_rules::follow_config;
 use pd_records::tso::{self, TsoHandle, TsoThread, WallClock};
 use proto::eraftpb::ConfState;
+use proto::memberpb::recovery_server::RecoveryServer;
 use raft_core::net::{Handshake, Peers};
 use raft_core::{GroupStatus, Runtime, RuntimeConfig, StateMachine};
 use tokio::runtime::Builder;
@@ -39,16 +37,18 @@ use crate::leadership::{Leadership, lease_holds};
 use crate::listen::PeerListeners;
 use crate::migration::fence::{self, Taker};
 use crate::migration::in_place::{self, Replaced};
-use crate::migration::inheritance::{Inheritance, Origin};
+use crate::migration::inheritance::Origin;
 use crate::migration::old_files::OldFilesService;
 use crate::migration::shadow::Shadow;
-use crate::migration::{Migration, encryption, keep_out};
-use crate::other_group::{check_restore, note_rehearsal};
+use crate::migration::{Migration, keep_out};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
-use crate::startup::clock_check::Facts;
+use crate::startup::clock_check::{Facts, check_clock};
 use crate::startup::joining::look_before_joining;
-use crate::startup::{begin, catch_up, force, open_state};
-use crate::{ClusterService, MemberDirectory, Members, Membership, StartError, Waiting, region_sync};
+use crate::startup::origin::{check_origin, origin};
+use crate::startup::{Startup, catch_up, open_state};
+use crate::{
+    ClusterService, MemberDirectory, Members, Membership, OtherGroups, StartError, Waiting, region_sync,
+};
 
 /// A running member, as the services use it.
 pub struct Pd {
@@ -58,6 +58,7 @@ pub struct Pd {
     pub members: Members,
     pub membership: Membership,
     pub availability: Arc<Availability>,
+    pub other_groups: Arc<OtherGroups>,
     /// Serves requests of other members. Peer URLs and client URLs both serve it.
     pub cluster_service: ClusterService,
     pub kv: Kv,
@@ -158,7 +159,8 @@ impl Pd {
 
         let facts = Facts::of(&config.data_dir);
         let data_dir = Arc::new(open_data_dir(&config).await?);
-        force::follow_flag(&config, &data_dir, waiting).await?;
+        let mut startup = Startup::new(&config, &data_dir, waiting);
+        startup.prepare(&facts, &clock).await?;
         let (regions, regions_thread) = Regions::start(data_dir.path(), data_dir.space())?;
         let (machine, view) = open_state(&data_dir).await?;
         if let Some(replaced) = replaced.filter(|_| !config.data_dir.join(api::RESTORED_FILE).exists()) {
@@ -194,6 +196,7 @@ impl Pd {
             .add_service(old_files.server())
             .add_service(cluster_service.clone().server())
             .add_service(cluster_service.clone().reads_server())
+            .add_service(RecoveryServer::new(cluster_service.clone()))
             .add_service(availability_service.clone().server());
         let known_state = view.clone();
         let known_members = members.clone();
@@ -217,7 +220,7 @@ impl Pd {
         };
 
         let old_urls = replaced.map(Replaced::old_urls).or(config.adopt.as_ref().map(ToString::to_string));
-        let begun = begin(&config, &directory, &data_dir, &runtime, machine, waiting).await;
+        let begun = startup.enter(&directory, &runtime, machine).await;
         begun.map_err(|error| match old_urls.filter(|_| matches!(origin, Origin::TakenOver(_))) {
             Some(urls) => StartError::AfterFence(Box::new(error), fence::after_fence(&urls, &config.tls)),
             None => error,
@@ -247,6 +250,7 @@ impl Pd {
         let migration = Migration::new(kv.clone(), members.clone(), files);
 
         let availability = Availability::new(membership.clone());
+        let other_groups = Arc::new(OtherGroups::new(membership.clone()));
 
         availability_service.open(&availability);
         cluster_service.open(membership.clone());
@@ -268,6 +272,7 @@ impl Pd {
             leadership: leadership.clone(),
             membership: membership.clone(),
             availability: Arc::clone(&availability),
+            other_groups: Arc::clone(&other_groups),
             migration: Arc::clone(&migration),
             tso: tso.clone(),
             clock: Arc::clone(&clock),
@@ -291,6 +296,7 @@ impl Pd {
             members,
             membership,
             availability,
+            other_groups,
             cluster_service,
             kv,
             replicated_config,
@@ -399,53 +405,6 @@ async fn follow_members(directory: Arc<MemberDirectory>, raft: raft_core::Handle
     tokio::join!(Arc::clone(&directory).follow_records(raft), directory.follow_losses(), handshakes);
 }
 
-/// Checks that the cluster of tikv/pd can be taken over, if the command line asks for it.
-async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartError> {
-    force::check_new_directory(config)?;
-    if let Some(snapshot) = restored(config, clock).await? {
-        check_restore(config, &snapshot).await?;
-    }
-    if let Some(url) = &config.adopt {
-        fence::check(url, &config.tls).await?;
-    }
-    match &config.take_over {
-        Some(path) => read_data_dir(path, config).await.map(drop),
-        None => Ok(()),
-    }
-}
-
-/// Takes the cluster of tikv/pd over, if the command line asks for it and the group has no cluster yet. An
-/// earlier start may have been interrupted.
-async fn origin(
-    replaced: Option<&Replaced>,
-    view: &StateView,
-    taker: Taker<'_>,
-) -> Result<Origin, StartError> {
-    let Taker { config, directory, clock, .. } = taker;
-    // After a power cut, the log can have a cluster that the state lacks.
-    let has_begun = directory.agreement().is_some_and(|agreement| agreement.started);
-    if view.cluster_id().is_some() {
-        RestoredSnapshot::remove_from(&config.data_dir);
-        return Ok(Origin::Own);
-    }
-    if let Some(mut snapshot) = restored(config, clock).await? {
-        note_rehearsal(&config.tls, &mut snapshot).await;
-        return Ok(Origin::Snapshot(Arc::new(snapshot)));
-    }
-    let first = replaced.filter(|_| config.join.is_empty() && !directory.joins());
-    let read = match (first, &config.adopt, &config.take_over) {
-        (Some(replaced), ..) => replaced.adopt(taker).await,
-        (None, Some(url), _) => fence::adopt(url, None, taker).await,
-        (None, None, Some(path)) => read_data_dir(path, config).await,
-        (None, None, None) => return Ok(Origin::Own),
-    };
-    match read {
-        Ok(inheritance) => Ok(Origin::TakenOver(Arc::new(inheritance))),
-        Err(error) if has_begun => Ok(Origin::Unreadable(error.to_string())),
-        Err(error) => Err(error),
-    }
-}
-
 /// Probes get their responses meanwhile, because a conversion can take seconds.
 async fn open_data_dir(config: &Config) -> Result<DataDir, StartError> {
     let (path, name, encryption) = (config.data_dir.clone(), config.name.clone(), config.encryption.clone());
@@ -454,35 +413,6 @@ async fn open_data_dir(config: &Config) -> Result<DataDir, StartError> {
     }
     let opened = tokio::task::spawn_blocking(move || DataDir::open_with(&path, &name, &encryption));
     Ok(opened.await.map_err(io::Error::other)??)
-}
-
-async fn read_data_dir(path: &Path, config: &Config) -> Result<Inheritance, StartError> {
-    let path = path.to_path_buf();
-    let read = tokio::task::spawn_blocking({
-        let path = path.clone();
-        move || Inheritance::read(&path)
-    });
-    let checked = read.await.map_err(io::Error::other)?.and_then(|it| encryption::check_files(it, config));
-    checked.map_err(|error| StartError::Takeover { path, error })
-}
-
-/// The snapshot with which the first leader starts, if there is one in the data directory.
-async fn restored(config: &Config, clock: &WallClock) -> Result<Option<RestoredSnapshot>, StartError> {
-    let (path, encryption) = (config.data_dir.clone(), config.encryption.clone());
-    let found = tokio::task::spawn_blocking(move || RestoredSnapshot::find(&path, &encryption));
-    let Some(found) = found.await.map_err(io::Error::other)?? else { return Ok(None) };
-    if !found.is_of_survivor && (config.initial_cluster.len() > 1 || !config.join.is_empty()) {
-        let reason = format!(
-            "{}: a group is restored by one member; start it without join and with only itself in \
-             initial-cluster, then let the others join it",
-            found.path().display()
-        );
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
-    }
-    match Facts::warning_if_behind(clock.now_ns(), found.bound_ns).filter(|_| !config.accept_clock) {
-        Some(doubt) => Err(StartError::Clock(doubt)),
-        None => Ok(Some(found)),
-    }
 }
 
 /// Logs settings that are allowed but probably not intended.
@@ -517,23 +447,6 @@ fn is_alone(config: &Config, directory: &MemberDirectory, membership: &ConfState
         Some(agreement) => agreement.members.iter().all(|member| member.member_id == own),
         None => config.join.is_empty() && directory.others_configured().next().is_none(),
     }
-}
-
-/// A single member rejects a clock that contradicts known facts (rule 6).
-fn check_clock(
-    config: &Config,
-    facts: &Facts,
-    view: &StateView,
-    clock: &WallClock,
-) -> Result<(), StartError> {
-    if config.accept_clock {
-        facts.accept();
-        return Ok(());
-    }
-    let Some(cluster_id) = view.cluster_id() else { return Ok(()) };
-    let saved = view.get(&Keys::new(cluster_id).timestamp()).ok().flatten();
-    let Some(bound_ns) = saved.and_then(|kv| keys::decode_be(&kv.value).ok()) else { return Ok(()) };
-    facts.doubt(clock.now_ns(), bound_ns).map_or(Ok(()), |doubt| Err(StartError::Clock(doubt)))
 }
 
 /// Logs the differences between the file and the group's configuration, once the group has one.

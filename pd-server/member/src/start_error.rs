@@ -57,6 +57,13 @@ pub enum StartError {
     #[error("--force-new-cluster: {0}")]
     Force(String),
     #[error(
+        "data directory {}: an earlier start with --force-new-cluster was interrupted, so this member cannot return to \
+         its group. If that group serves again, replace this member: run `pd-ctl member delete name NAME`, then start \
+         it with an empty --data-dir and --join. To finish the recovery instead, start it with the flag again",
+        .0.display()
+    )]
+    Interrupted(PathBuf),
+    #[error(
         "the snapshot's group still has the leader {leader}, so the restore must not use its peer URL {url}. To \
          replace one member, use --join instead. For a rehearsal, use other URLs"
     )]
@@ -114,7 +121,7 @@ impl StartError {
     pub fn is_final(&self) -> bool {
         match self {
             Self::DataDir(error) => error.is_final(),
-            Self::OtherClusters(_) | Self::JoinsTikvPd(_) | Self::Lost(_) => true,
+            Self::OtherClusters(_) | Self::JoinsTikvPd(_) | Self::Lost(_) | Self::Interrupted(_) => true,
             // A service manager that kept trying would succeed during the group's next outage.
             Self::Force(_) | Self::GroupStillServes { .. } => true,
             Self::State(_)

@@ -11,7 +11,7 @@ use testkit::external;
 
 /// This variable is set for the copy of a test that runs in the namespace.
 const INSIDE: &str = "PD_TEST_IN_NAMESPACE";
-const HOSTS: &str = "127.0.0.1 localhost\n::1 p0 p1 p2\n::1 both\n127.0.0.1 both\n";
+const HOSTS: &str = "127.0.0.1 localhost\n::1 p0 p1 p2\n::1 both\n127.0.0.1 both\n127.0.2.3 all\n127.0.2.2 all\n127.0.2.1 all\n";
 
 /// Returns true in the namespace. Outside, it runs the test `name` again in a new namespace, and returns
 /// false.
@@ -132,6 +132,26 @@ async fn a_member_listens_on_an_address_and_on_a_name_for_it() -> Result<()> {
     let member = start(&binaries::pd_server()?, directory.path(), "pd", line)?;
     for host in ["127.0.0.1", "[::1]"] {
         wait_for(&member, &format!("http://{host}:32600/pd/api/v1/leader"), "client_urls").await?;
+    }
+    Ok(())
+}
+
+/// As with a headless service, the name leads first to the members that have not joined yet.
+#[tokio::test]
+async fn members_join_through_a_name_that_also_resolves_to_themselves() -> Result<()> {
+    if !is_in_namespace("members_join_through_a_name_that_also_resolves_to_themselves")? {
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let mut members = Vec::new();
+    for (i, join) in [(3, "--join http://all:2379"), (2, "--join http://all:2379"), (1, "")] {
+        let line = format!(
+            "--name p{i} --client-urls http://127.0.2.{i}:2379 --peer-urls http://127.0.2.{i}:2380 {join}"
+        );
+        members.push(start(&binaries::pd_server()?, directory.path(), &format!("p{i}"), &line)?);
+    }
+    for (member, i) in members.iter().zip([3, 2, 1]) {
+        wait_for(member, &format!("http://127.0.2.{i}:2379/pd/api/v1/leader"), "client_urls").await?;
     }
     Ok(())
 }

@@ -135,7 +135,9 @@ async fn a_damaged_log_is_refused_for_good() -> Result<()> {
         }
         let ended = member.wait_with_output().await?;
         let said = String::from_utf8_lossy(&ended.stderr);
-        ensure!(ended.status.success() && said.contains(end), "{end}: {}: {said}", ended.status);
+        // A supervisor must restart it after SIGHUP.
+        let code = Some(i32::from(end == "SIGHUP"));
+        ensure!(ended.status.code() == code && said.contains(end), "{end}: {}: {said}", ended.status);
     }
 
     let log =
@@ -218,14 +220,6 @@ async fn directories_in_use_or_of_others_are_refused() -> Result<()> {
         &directory,
         &[&store_data.to_string_lossy(), "in use"],
     )?;
-
-    // The directory belongs to a member with another name.
-    cluster.member(0).kill()?;
-    let before = files(&pd_data)?;
-    refuses(&pd, &pd_arguments("other", &pd_data)?, &directory, &[&name, "other"])?;
-    ensure!(files(&pd_data)? == before, "a refused start changed {}", pd_data.display());
-    cluster.start_members()?;
-    cluster.wait_for_pd_leader().await?;
 
     // A store of this cluster is started with another cluster's PD.
     let mut other = Cluster::prepare(Setup::of_a_test(1, 0))?;

@@ -17,6 +17,7 @@ mod old_format;
 mod pd_leaders;
 mod playground;
 mod power_cuts;
+mod provisional;
 mod quota;
 mod recover;
 mod region_routes;

@@ -41,7 +41,7 @@ async fn start() -> Result<Cluster> {
 }
 
 /// Moves timestamps an hour ahead of the clock, and lets a store see one, as garbage collection does.
-async fn move_timestamps_ahead(cluster: &Cluster) -> Result<()> {
+pub async fn move_timestamps_ahead(cluster: &Cluster) -> Result<()> {
     let url = cluster.members()[0].client_url();
     let ahead = (cluster.client().await?.get_timestamp().await?.physical_ms + HOUR_MS) << 18;
     let (status, _, body) = http::send(

@@ -20,14 +20,14 @@ pub async fn until(member: &Member, command: &str, text: &str) -> Result<()> {
     .await
 }
 
-fn exits_for_good(member: &mut Member, text: &str) -> Result<()> {
+pub fn exits_for_good(member: &mut Member, text: &str) -> Result<()> {
     let code = member.process_mut().wait_end(TIMEOUT)?.code();
     let log = member.process().log_tail();
     ensure!(code == Some(78) && log.contains(text), "{code:?}: {log}");
     Ok(())
 }
 
-fn flag_is_rejected(member: &mut Member, text: &str) -> Result<()> {
+pub fn flag_is_rejected(member: &mut Member, text: &str) -> Result<()> {
     member.process_mut().start_mut().arguments.push(FORCE.into());
     member.start()?;
     member.process_mut().start_mut().arguments.pop();
@@ -35,7 +35,14 @@ fn flag_is_rejected(member: &mut Member, text: &str) -> Result<()> {
     std::fs::remove_file(member.data().join("FORCED")).context("a rejected flag is used up")
 }
 
-fn start_at(member: &mut Member, old_url: &str, new_url: &str) -> Result<()> {
+pub async fn recovery_is_final(member: &Member) -> Result<()> {
+    eventually("a store reports", TIMEOUT, async || {
+        member.process().log_text()?.find("its recovery is final").map(drop).context("it is provisional")
+    })
+    .await
+}
+
+pub fn start_at(member: &mut Member, old_url: &str, new_url: &str) -> Result<()> {
     let arguments = member.process_mut().start_mut().arguments.iter_mut();
     arguments.for_each(|it| *it = it.replace(old_url, new_url));
     member.start()
@@ -75,6 +82,7 @@ async fn a_survivor_continues_once_with_its_state_and_stops_the_old_members() ->
     ensure!(client.alloc_id().await? > id && client.get_timestamp().await? > timestamp);
     ensure!(client.update_gc_safe_point(barrier + MINUTE).await? == barrier, "the barrier is lost");
 
+    recovery_is_final(cluster.member(2)).await?;
     flag_is_rejected(cluster.member(0), "has already been continued")?;
     (0..2).try_for_each(|old| cluster.member(old).start())?;
     (0..2).try_for_each(|old| exits_for_good(cluster.member(old), "was recovered at"))?;

@@ -172,12 +172,14 @@ async fn a_container_with_a_new_host_name_keeps_its_member() -> Result<()> {
     ensure!(*after == before, "it was {before}, and became {after}");
     pd.stop()?;
 
-    // An explicit name that differs from the one in the directory is refused. The suggested name works.
     pd.arguments().extend(["--name".into(), "other".into()]);
-    let said = pd.refuses()?;
-    ensure!(said.contains("start with --name pd-old-host"), "{said}");
-    *pd.arguments().last_mut().context("a name")? = "pd-old-host".into();
     pd.start().await?;
+    eventually("an explicit name renames the member", TIMEOUT, async || {
+        let renamed = &http::get_json(&members).await?["members"][0];
+        ensure!(renamed["name"] == "other" && renamed["member_id"] == before[0]["member_id"], "{renamed}");
+        Ok(())
+    })
+    .await?;
     pd.stop()
 }
 

@@ -249,7 +249,7 @@ impl Recoveries {
             Event::Replicate(machine) => world.replicate(machine)?,
             Event::StoreReports(machine) => world.store_reports(machine, self.lost_voters)?,
             Event::Boot(machine) => {
-                (world.machines[machine].process == Process::Off).then(|| world.boot(machine))?
+                (world.machines[machine].process == Process::Off).then(|| world.boot(machine))?;
             }
             Event::Heal => world.isolated = None,
             Event::Crash(machine) => world.machines[machine].process = Process::Off,
@@ -358,7 +358,7 @@ impl Recoveries {
             }
             Entry::Agree { unless_a_group_runs: true } if a_group_runs => start.handle_running_group(),
             Entry::Agree { .. } if stage == Stage::Agreed => {
-                have_agreed.then(|| start.handle_acceptance())?
+                have_agreed.then(|| start.handle_acceptance())?;
             }
             // Founders that have all lost their directories would begin another cluster.
             Entry::Agree { .. } if world.groups.iter().any(|it| it.last_write > 0) => return None,

@@ -114,7 +114,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         gc_need,
         standing_safe_point,
         unconfirmed_barrier,
-        second_group: pd.membership.second_group(),
+        second_group: pd.other_groups.second_group(),
         holds: HoldsInForce::default(),
         mutes: Vec::new(),
         shadow: pd.shadow.as_ref().map(|shadow| shadow.state()),

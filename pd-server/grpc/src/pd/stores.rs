@@ -72,7 +72,7 @@ async fn store_heartbeat(
     let store = request.get_ref().stats.as_ref().map_or(0, |stats| stats.store_id);
     let response = call.leader().lead(request, process_heartbeat).await?;
     ConnectionState::of(&call).set_store(store);
-    call.pd().members.reached_by_store();
+    call.pd().other_groups.handle_store_report().await?;
     Ok(response)
 }
 

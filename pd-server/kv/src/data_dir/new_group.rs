@@ -6,10 +6,21 @@ use tracing::error;
 
 use super::{AgreedMember, Agreement, DataDir, DataDirError, FORCED, MemberRecord, SUPERSEDED, draw};
 
+const FORCED_NOTE: &str = "While this file exists, --force-new-cluster is ignored.\n";
+
 impl DataDir {
     /// Durably saves that this member leaves its group to continue alone.
     pub fn begin_to_force(&self) -> io::Result<()> {
         self.keep(|record| record.forcing = true)
+    }
+
+    /// Returns the end that the log had before this member began to change it. The first call saves `now`.
+    pub fn keep_log_end(&self, now: String) -> io::Result<String> {
+        let path = self.path.join(FORCED);
+        match fs::read_to_string(&path).unwrap_or_default().strip_prefix(FORCED_NOTE) {
+            Some(kept) if !kept.is_empty() => Ok(kept.to_owned()),
+            Some(_) | None => disk::replace(&path, [FORCED_NOTE, &now].concat().as_bytes()).map(|()| now),
+        }
     }
 
     /// Deletes the log and the state, and makes this the only member of a group that has yet to begin. It
@@ -31,12 +42,16 @@ impl DataDir {
     pub fn note_force_flag(&self, is_set: bool) -> io::Result<()> {
         let path = self.path.join(FORCED);
         match (is_set, path.exists()) {
-            (true, false) => {
-                disk::replace(&path, b"While this file exists, --force-new-cluster is ignored.\n")
-            }
+            (true, false) => disk::replace(&path, FORCED_NOTE.as_bytes()),
             (false, true) => fs::remove_file(path),
             (true, true) | (false, false) => Ok(()),
         }
+    }
+
+    /// The error for the start of a member whose group has given way to another.
+    pub fn superseded(&self) -> Option<DataDirError> {
+        let path = self.path.join(SUPERSEDED);
+        Some(DataDirError::Superseded { reason: fs::read_to_string(&path).ok()?, path })
     }
 
     /// Keeps this member from starting again, and returns the error that those starts will get.

@@ -1,9 +1,10 @@
 //! Calls to other members, at their client or peer URLs.
 
+use std::io;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::ready;
+use futures::future::{join_all, ready};
 use futures::stream::FuturesUnordered;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{
@@ -12,6 +13,7 @@ use proto::etcdserverpb::{
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{GetMembersRequest, GetMembersResponse};
 use tls::Tls;
+use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -25,7 +27,7 @@ pub(crate) const NEWCOMER: &str = "pd-member-bin";
 const ASK_MAX: Duration = Duration::from_secs(6);
 
 /// Timeout of the question which member responds at a URL.
-const WHO_MAX: Duration = Duration::from_secs(2);
+pub(crate) const WHO_MAX: Duration = Duration::from_secs(2);
 
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 
@@ -55,13 +57,29 @@ pub(crate) async fn ask_to_join(
     Ok(client.member_add(request).await.map_err(asked)?.into_inner().members)
 }
 
-/// Asks a member for its cluster ID and the members of its group. The cluster ID is 0 if it does not know it
-/// yet.
-pub(crate) async fn ask_for_members(
-    tls: &Tls,
-    url: &str,
-) -> Result<(u64, Vec<etcd::Member>), MemberCallError> {
-    let mut client = connect(tls, url).await?;
+/// A member's cluster ID, which is 0 if it does not know it yet, and the members of its group.
+pub(crate) type MemberList = (u64, Vec<etcd::Member>);
+
+pub(crate) async fn ask_for_members(tls: &Tls, url: &str) -> Result<MemberList, MemberCallError> {
+    members_at(channel(tls, url).await?).await
+}
+
+/// Like [`ask_for_members`], at each address of the URL's host. The name of a service may stand for all members,
+/// including some that have not joined yet.
+pub(crate) async fn ask_each_address(tls: &Tls, url: &str) -> Vec<Result<MemberList, MemberCallError>> {
+    let channels = async {
+        let endpoint =
+            tls.endpoint(url).map_err(io::Error::other)?.connect_timeout(CONNECT_MAX).timeout(ASK_MAX);
+        timeout(CONNECT_MAX, tls.channel_per_address(&endpoint)).await?
+    };
+    match channels.await {
+        Ok(channels) => join_all(channels.into_iter().map(members_at)).await,
+        Err(error) => vec![Err(MemberCallError::Outstanding(error.to_string()))],
+    }
+}
+
+async fn members_at(channel: Channel) -> Result<MemberList, MemberCallError> {
+    let mut client = ClusterClient::new(channel);
     let mut request = Request::new(MemberListRequest { linearizable: false });
     request.set_timeout(ASK_MAX);
     let MemberListResponse { header, members } =

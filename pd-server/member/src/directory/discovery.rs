@@ -77,19 +77,15 @@ enum HandshakeFailure {
 
 /// Waits at the first start until all members of `initial-cluster` have exchanged handshakes and each has
 /// saved the same set of members to disk. Only then may the group begin. Otherwise it could begin with a
-/// member that was replaced in the meantime. Returns the set, immediately if the group has already begun.
-/// After an interrupted start it continues where that one stopped.
+/// member that was replaced in the meantime. Returns the set. After an interrupted start it continues where
+/// that one stopped.
 ///
 /// # Errors
 /// Another member rejects this one, or the agreement cannot be saved.
 pub(crate) async fn agree(
     directory: &MemberDirectory,
-    started: bool,
     waiting: &Waiting,
 ) -> Result<Vec<AgreedMember>, AgreementError> {
-    if started && let Some(agreement) = directory.agreement() {
-        return Ok(agreement.members);
-    }
     let mut reported: BTreeMap<String, String> = BTreeMap::new();
     let mut report_at = Instant::now();
     loop {

@@ -258,7 +258,7 @@ pub(crate) fn check_against_records(
     if ours.agreed.is_empty() {
         return judge_first(ours, theirs);
     }
-    let Some(known) = member_records.by_name(&theirs.name) else {
+    let Some(known) = member_records.sender_of(theirs) else {
         return Err(HandshakeRefusal::Unknown { name: name(), members: member_records.names() });
     };
     let other_directory = !known.incarnation.is_empty() && known.incarnation != theirs.incarnation;
@@ -434,6 +434,13 @@ mod tests {
         member_records.removed.insert(MemberId(3), "pd3".into());
         let removed = super::check_handshake(&ours, &member_records, &joined("pd3", 3, &[1, 2]));
         assert_eq!(removed, Err(HandshakeRefusal::Removed { name: "pd3".into(), id: 3 }));
+    }
+
+    #[test]
+    fn only_a_member_that_runs_in_the_group_may_have_another_name() {
+        let ours = agreed(identity("pd1", 1));
+        assert_eq!(check_handshake(&ours, &joined("renamed", 2, &[1])), Ok(()));
+        assert!(check_handshake(&ours, &agreed(identity("renamed", 2))).is_err());
     }
 
     #[test]

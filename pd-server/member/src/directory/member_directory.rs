@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use arc_swap::ArcSwap;
 use disk::Space;
 use parking_lot::Mutex;
+use pd_decisions::start::Standing;
 use pd_kv::PD_GROUP;
 use pd_kv::data_dir::{AgreedMember, Agreement, DataDir};
 use pd_kv::state::StateView;
@@ -56,8 +57,6 @@ pub struct MemberDirectory {
     pub(crate) backup_problem: Mutex<String>,
     /// When this member wrote its newest scheduled snapshot, or else when it found that it has none.
     pub(crate) last_backup: Mutex<Option<SystemTime>>,
-    /// Outdated unless this member leads.
-    pub(crate) second_group: Mutex<Option<String>>,
     /// A shadow has no other members and serves no stores, so its URLs need no checks.
     pub(crate) is_shadow: bool,
     pub(crate) data_dir: Arc<DataDir>,
@@ -119,7 +118,6 @@ impl MemberDirectory {
             stray_tikv_pd: StrayTikvPd::default(),
             backup_problem: Mutex::default(),
             last_backup: Mutex::default(),
-            second_group: Mutex::default(),
             is_shadow: config.shadow.is_some(),
             data_dir,
             recorded: ArcSwap::from_pointee(MemberRecords::read(&view)),
@@ -212,6 +210,10 @@ impl MemberDirectory {
     pub(crate) fn member_records(&self) -> MemberRecords {
         let agreed = self.agreement().map_or_else(Vec::new, |group| group.members);
         MemberRecords::clone(&self.recorded.load()).with_agreed(agreed)
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        self.recorded.load().succession.standing
     }
 
     /// Follows the member records while the group runs. The Raft core then ignores removed members, and finds
@@ -388,8 +390,8 @@ impl MemberDirectory {
         if handshakes.values().any(|record| record.identity.removed_ids.contains(&theirs.member_id)) {
             return Err(HandshakeRefusal::Removed { name: theirs.name, id: theirs.member_id }.to_string());
         }
-        let former =
-            handshakes.remove(&theirs.name).filter(|former| former.identity.member_id == theirs.member_id);
+        let former = handshakes.extract_if(.., |_, it| it.identity.member_id == theirs.member_id).next();
+        let former = former.map(|(_, record)| record);
         make_room(&mut handshakes, &member_records);
         let reading = reading.or(former.as_ref().and_then(|former| former.reading));
         let has_changed = former.is_none_or(|former| {
@@ -478,6 +480,9 @@ impl MemberDirectory {
         let known = self.member_records();
         self.announced()
             .filter(|(member, _)| known.members.contains_key(&member.id))
+            .filter(|(member, _)| {
+                known.by_name(&member.name).is_none_or(|owner| owner.member.id == member.id)
+            })
             .filter(|(member, incarnation)| {
                 recorded
                     .members
@@ -523,13 +528,14 @@ impl MemberDirectory {
     /// The other members, with the URLs that they last announced.
     pub fn others(&self) -> BTreeMap<MemberId, Member> {
         let others = self.members().into_iter().filter(|(id, _)| *id != self.own.id);
-        others.map(|(id, other)| (id, self.with_announced_urls(other))).collect()
+        others.map(|(id, other)| (id, self.as_announced(other))).collect()
     }
 
-    /// Replaces the recorded URLs of another member by those of its last handshake.
-    pub(crate) fn with_announced_urls(&self, mut member: Member) -> Member {
+    /// Replaces the recorded name and URLs of another member by those of its last handshake.
+    pub(crate) fn as_announced(&self, mut member: Member) -> Member {
         let handshakes = self.handshakes.lock();
         if let Some(record) = handshakes.values().find(|record| record.identity.member_id == member.id.0) {
+            member.name.clone_from(&record.identity.name);
             member.peer_urls.clone_from(&record.identity.peer_urls);
             member.client_urls.clone_from(&record.identity.client_urls);
         }

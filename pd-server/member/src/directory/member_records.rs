@@ -10,7 +10,7 @@ use proto::pdpb;
 use tracing::warn;
 
 use super::identity::MemberIdentity;
-use super::succession::Predecessor;
+use super::succession::Succession;
 use crate::{Member, MemberId};
 
 /// The members of the group, and those that were removed permanently.
@@ -21,7 +21,7 @@ pub(crate) struct MemberRecords {
     /// Names of removed members. Their IDs are never used again. The map grows by one with each removal by an
     /// administrator, so it needs no limit.
     pub removed: BTreeMap<MemberId, String>,
-    pub predecessor: Option<Predecessor>,
+    pub succession: Succession,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl MemberRecords {
         let mut member_records = Self::default();
         let Some(cluster_id) = view.cluster_id() else { return member_records };
         let keys = Keys::new(cluster_id);
-        member_records.predecessor = Predecessor::read(view, &keys);
+        member_records.succession = Succession::read(view, &keys).unwrap_or_default();
         for kv in records(view, &KeyRange::between(keys.removed_members(), keys.removed_members_end())) {
             if let Some(record) = decode(kv) {
                 member_records.removed.insert(MemberId(record.member_id), record.name);
@@ -112,13 +112,16 @@ impl MemberRecords {
         self.members.values().find(|known| known.member.name == name)
     }
 
-    /// Whether a handshake comes from the data directory that this member knows under its name.
+    /// Whether a handshake comes from the data directory that this member knows under its ID.
     pub(crate) fn has_data_dir_of(&self, theirs: &MemberIdentity) -> bool {
-        self.by_name(&theirs.name).is_some_and(|known| {
-            known.member.id.0 == theirs.member_id
-                && !known.incarnation.is_empty()
-                && known.incarnation == theirs.incarnation
-        })
+        let known = self.members.get(&MemberId(theirs.member_id));
+        known.is_some_and(|known| !known.incarnation.is_empty() && known.incarnation == theirs.incarnation)
+    }
+
+    /// The member that a handshake claims to come from. One that runs in the group may have a new name.
+    pub(crate) fn sender_of(&self, theirs: &MemberIdentity) -> Option<&RegisteredMember> {
+        let by_id = self.members.get(&MemberId(theirs.member_id)).filter(|_| theirs.started);
+        by_id.or_else(|| self.by_name(&theirs.name))
     }
 
     pub fn names(&self) -> Vec<String> {
@@ -150,6 +153,14 @@ pub fn add(keys: &Keys, member: &Member, incarnation: String) -> Txn {
         .when(Compare::absent(name.clone()));
     txn.then.push(Op::put(name, member.id.0.to_string()));
     txn
+}
+
+/// Moves the record that reserves a member's name. [`put`] writes the name itself.
+pub(crate) fn rename(keys: &Keys, member: &Member, former_name: &str) -> [Op; 2] {
+    [
+        Op::delete(keys.member_name(former_name)),
+        Op::put(keys.member_name(&member.name), member.id.0.to_string()),
+    ]
 }
 
 pub fn remove(keys: &Keys, member: &Member) -> Txn {

@@ -37,7 +37,7 @@ impl Members {
     /// A member with the URLs that it last announced. Its record can be older, for example while this member
     /// catches up.
     pub fn get(&self, id: MemberId) -> Option<Member> {
-        self.directory.members().remove(&id).map(|member| self.directory.with_announced_urls(member))
+        self.directory.members().remove(&id).map(|member| self.directory.as_announced(member))
     }
 
     /// The ID of a former member with this name that was removed permanently.
@@ -88,11 +88,6 @@ impl Members {
         let urls =
             self.directory.others().into_values().filter_map(|other| other.peer_urls.into_iter().next());
         urls.filter_map(|url| self.directory.tls().dns_outage(&url)).max()
-    }
-
-    /// A store has sent a heartbeat to this member, so stores reach it at the URLs that it announces.
-    pub fn reached_by_store(&self) {
-        self.directory.set_serves_stores();
     }
 
     /// Removes the members that clients cannot reach from a group status.

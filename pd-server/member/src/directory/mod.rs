@@ -13,5 +13,5 @@ pub(crate) mod raft_directory;
 #[cfg(test)]
 mod released_tests;
 pub(crate) mod stray_tikv_pd;
-mod succession;
+pub(crate) mod succession;
 pub(crate) mod wrong_url;

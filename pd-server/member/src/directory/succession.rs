@@ -1,7 +1,11 @@
-//! The notice by which a recovered group stops the members of the lost one.
+//! What a recovered group knows about the lost one, and the notice by which it stops that one's members.
+//!
+//! The new group never contacts anybody to stop it, because it may be a copy for tests. An old member stops when
+//! it greets one of its fellows, and the new group responds at that URL instead.
 
 use std::time::Duration;
 
+use pd_decisions::start::Standing;
 use pd_kv::keys::Keys;
 use pd_kv::restore::Recovery;
 use pd_kv::state::{KeyRange, StateView};
@@ -12,50 +16,57 @@ use super::member_records::parse_member;
 use super::membership_end::{MembershipEnd, MembershipEndReason};
 use crate::{Member, MemberId};
 
-/// The lost group whose place this one has taken.
+/// How this group came to serve its cluster. The default is that of the first group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Predecessor {
-    /// In ms since 1970. 0 if there has been no recovery.
-    replaced_ms: u64,
-    pub members: Vec<Member>,
-    /// It still had a leader then, so it may not be lost at all.
-    had_leader: bool,
+pub(crate) struct Succession {
+    pub standing: Standing,
+    pub lost_members: Vec<Member>,
 }
 
-impl Predecessor {
-    pub(super) fn read(view: &StateView, keys: &Keys) -> Option<Self> {
+impl Succession {
+    pub(crate) fn read(view: &StateView, keys: &Keys) -> Option<Self> {
         let (recovery, _) = Recovery::read(view, keys).ok()??;
+        let provisional = view.get(&keys.provisional()).ok()?;
+        let provisional = provisional.map(|it| serde_json::from_slice(&it.value).unwrap_or_default());
         let records = view.range(&KeyRange::prefix(keys.former_members()), 0, None).ok()?.kvs;
-        let members = records.iter().filter_map(|it| parse_member(&it.value)).collect();
-        Some(Self { replaced_ms: recovery.at_ms, members, had_leader: recovery.is_rehearsal })
+        Some(Self {
+            standing: Standing {
+                recovered_ms: recovery.at_ms,
+                provisional,
+                is_rehearsal: recovery.is_rehearsal,
+            },
+            lost_members: records.iter().filter_map(|it| parse_member(&it.value)).collect(),
+        })
     }
 }
 
 impl MemberDirectory {
-    /// The notice for a rejected sender that belongs to the lost group. The founder sends it from its first
-    /// URLs if it has found that group without a leader. Otherwise only heartbeats of stores show that this is
-    /// no rehearsal.
-    pub(super) fn succession_notice(&self, theirs: &MemberIdentity) -> Option<MemberIdentity> {
-        let lost = self.member_records().predecessor?;
-        let mut known_to_them = theirs.agreed.iter().map(|it| it.member_id);
-        let is_old = known_to_them.any(|id| lost.members.iter().any(|member| member.id.0 == id));
-        let is_founder =
-            matches!(&self.agreement()?.members[..], [founder] if founder.peer_urls == self.own().peer_urls);
-        (is_old && is_founder && !lost.had_leader || self.serves_stores()).then(|| MemberIdentity {
-            recovered_ms: lost.replaced_ms,
-            ..self.identity().removal_notice(MemberId(0))
-        })
+    /// The notice for a rejected sender that belongs to the lost group. Some recoveries do not know that group's
+    /// members, so a leader that serves stores sends it to every sender.
+    pub(crate) fn succession_notice(&self, theirs: &MemberIdentity) -> Option<MemberIdentity> {
+        let Succession { standing, lost_members } = self.member_records().succession;
+        let is_old =
+            theirs.agreed.iter().any(|known| lost_members.iter().any(|it| it.id.0 == known.member_id));
+        let stops =
+            is_old && standing.stops_lost_members() || standing.recovered_ms > 0 && self.serves_stores();
+        let recovered_ms = standing.recovered_ms;
+        stops.then(|| MemberIdentity { recovered_ms, ..self.identity().removal_notice(MemberId(0)) })
     }
 
     /// Ends the process if a later group of this cluster has responded at the `url` of a fellow member.
-    pub(super) fn handle_succession_notice(&self, theirs: &MemberIdentity, url: &str) {
+    pub(crate) fn handle_succession_notice(&self, theirs: &MemberIdentity, url: &str) {
         let (records, cluster_id) = (self.member_records(), self.identity().cluster_id);
-        let is_later = theirs.recovered_ms > records.predecessor.as_ref().map_or(0, |it| it.replaced_ms);
-        if !is_later || theirs.cluster_id != cluster_id || records.has_ever_had(MemberId(theirs.member_id)) {
-            return;
+        let is_later = theirs.recovered_ms > records.succession.standing.recovered_ms;
+        if is_later && theirs.cluster_id == cluster_id && !records.has_ever_had(MemberId(theirs.member_id)) {
+            let when = pd_process::utc::format("%FT%TZ", Duration::from_millis(theirs.recovered_ms));
+            self.give_way(format!(
+                "cluster {cluster_id} was recovered at {when}, and its new group runs at {url}"
+            ));
         }
-        let when = pd_process::utc::format("%FT%TZ", Duration::from_millis(theirs.recovered_ms));
-        let reason = format!("cluster {cluster_id} was recovered at {when}, and its new group runs at {url}");
+    }
+
+    /// Ends the process, and keeps it from starting again.
+    pub(crate) fn give_way(&self, reason: String) {
         let text = self.data_dir.mark_superseded(reason).to_string();
         self.end_membership(MembershipEnd { text, reason: MembershipEndReason::Superseded });
     }

@@ -119,12 +119,12 @@ impl LeaderTerm {
     }
 
     async fn look_after_group(&self) {
-        let LeaderTerms { members, membership, availability, .. } = &*self.member;
+        let LeaderTerms { members, membership, availability, other_groups, .. } = &*self.member;
         if !members.directory().is_shadow {
             tokio::join!(
                 availability.lead(self.term),
                 membership.check_urls(),
-                membership.search_second_group(),
+                other_groups.watch(),
                 membership.keep_promoting(self.term)
             );
         }
@@ -167,6 +167,7 @@ impl LeaderTerm {
             RestoredSnapshot::remove_from(data_dir);
         }
         self.member.migration.confirm_fence(&self.writer).await?;
+        self.member.other_groups.check_before_serving().await;
         let keys = Keys::new(cluster_id);
         let bound = self.writer.raise_bound(keys.timestamp(), self.member.clock.now_ns()).await?;
         self.seed(keys::resource_group_settings(None, DEFAULT_GROUP), default_resource_group()).await?;
@@ -331,7 +332,10 @@ impl LeaderTerm {
         let mut leader_written = false;
         loop {
             changed.borrow_and_update();
-            let mut txn = member_records::put(keys, &self.member.members.directory().unrecorded());
+            let Ok(mut txn) = self.new_records(keys).await else {
+                sleep(RETRY_PAUSE).await;
+                continue;
+            };
             if !leader_written {
                 txn.then.push(member_records::put_leader(keys, self.member.members.own()));
             }
@@ -354,6 +358,26 @@ impl LeaderTerm {
                 return;
             }
         }
+    }
+
+    async fn new_records(&self, keys: &Keys) -> Result<Txn, KvError> {
+        let directory = self.member.members.directory();
+        let (recorded, announced) = (directory.members(), directory.unrecorded());
+        let mut txn = member_records::put(keys, &announced);
+
+        let mut renamed = Vec::new();
+        for (member, _) in announced {
+            if let Some(former) = recorded.get(&member.id).filter(|former| former.name != member.name) {
+                txn.then.extend(member_records::rename(keys, &member, &former.name));
+                renamed.push((former.name.clone(), member.name));
+            }
+        }
+        if !renamed.is_empty() {
+            let in_permit = self.member.migration.renames(&renamed).await?;
+            txn.compares.extend(in_permit.compares);
+            txn.then.extend(in_permit.then);
+        }
+        Ok(txn)
     }
 
     /// Removes history of the state that is older than one hour.

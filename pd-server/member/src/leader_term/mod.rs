@@ -21,7 +21,7 @@ use crate::availability::Availability;
 use crate::leadership::Leadership;
 use crate::migration::Migration;
 use crate::migration::inheritance::Origin;
-use crate::{Members, Membership};
+use crate::{Members, Membership, OtherGroups};
 
 /// What a member needs in all the terms in which it leads.
 pub(crate) struct LeaderTerms {
@@ -30,6 +30,7 @@ pub(crate) struct LeaderTerms {
     pub leadership: Leadership,
     pub membership: Membership,
     pub availability: Arc<Availability>,
+    pub other_groups: Arc<OtherGroups>,
     pub migration: Arc<Migration>,
     pub tso: TsoHandle,
     pub clock: Arc<WallClock>,

@@ -16,7 +16,7 @@ pub(super) fn check_newcomer(
 ) -> Result<Option<Member>, MemberChangeError> {
     let unwanted = |text: String| Err(MemberChangeError::Unwanted(text));
     match check_against_records(ours, member_records, newcomer) {
-        Ok(()) => return Ok(member_records.by_name(&newcomer.name).map(|known| known.member.clone())),
+        Ok(()) => return Ok(member_records.sender_of(newcomer).map(|known| known.member.clone())),
         Err(HandshakeRefusal::Unknown { .. }) => {}
         Err(
             refusal @ (HandshakeRefusal::NotAMember(_)

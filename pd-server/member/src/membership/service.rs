@@ -43,7 +43,7 @@ impl ClusterService {
         ReadsServer::new(self)
     }
 
-    fn membership(&self) -> Result<&Membership, Status> {
+    pub(crate) fn membership(&self) -> Result<&Membership, Status> {
         opened(&self.membership)
     }
 }

@@ -6,7 +6,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use pd_kv::keys::{self, Keys};
+use pd_kv::state::StateView;
+use pd_records::config::Config;
+use pd_records::tso::WallClock;
 use tracing::info;
+
+use crate::StartError;
 
 /// Greatest difference that is accepted without doubt. It is larger than any difference between time zones.
 const OFF_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -52,14 +58,6 @@ impl Facts {
         })
     }
 
-    /// Returns a reason to doubt the clock at the start from a snapshot. A clock that is behind the snapshot
-    /// would repeat timestamps that were given out after it.
-    pub(crate) fn warning_if_behind(now_ns: u64, bound_ns: u64) -> Option<String> {
-        let behind = Duration::from_nanos(bound_ns.saturating_sub(now_ns));
-        (behind > BEHIND_MAX)
-            .then(|| format!("the snapshot has timestamps {} ahead of the wall clock", rounded(behind)))
-    }
-
     /// Sets the modification time of files from the future to now, so that they cause no doubt at the next
     /// start.
     pub fn accept(&self) {
@@ -70,6 +68,38 @@ impl Facts {
             info!(file = %path.display(), is_dated = dated.is_ok(), "a file had a modification time in the future; it is set to now");
         }
     }
+}
+
+/// A single member rejects a clock that contradicts known facts (rule 6).
+pub(crate) fn check_clock(
+    config: &Config,
+    facts: &Facts,
+    view: &StateView,
+    clock: &WallClock,
+) -> Result<(), StartError> {
+    if config.accept_clock {
+        facts.accept();
+        return Ok(());
+    }
+    let Some(bound_ns) = bound_in(view) else { return Ok(()) };
+    facts.doubt(clock.now_ns(), bound_ns).map_or(Ok(()), |doubt| Err(StartError::Clock(doubt)))
+}
+
+/// Rejects a clock that is behind a snapshot, because it would repeat timestamps that were given out after it.
+pub(super) fn check_not_behind(config: &Config, clock: &WallClock, bound_ns: u64) -> Result<(), StartError> {
+    let behind = Duration::from_nanos(bound_ns.saturating_sub(clock.now_ns()));
+    if behind <= BEHIND_MAX || config.accept_clock {
+        return Ok(());
+    }
+    Err(StartError::Clock(format!(
+        "the state to continue from has timestamps {} ahead of the wall clock",
+        rounded(behind)
+    )))
+}
+
+pub(super) fn bound_in(view: &StateView) -> Option<u64> {
+    let saved = view.get(&Keys::new(view.cluster_id()?).timestamp()).ok()??;
+    keys::decode_be(&saved.value).ok()
 }
 
 fn rounded(time: Duration) -> humantime::FormattedDuration {

@@ -1,7 +1,7 @@
 //! How a new member joins a running group. It checks whether there is one, and asks the members in `--join`
 //! and the members that those name, until the leader has added it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::texts;
-use crate::directory::calls::{MemberCallError, ask_for_members, ask_to_join};
-use crate::directory::discovery::MemberRefused;
+use crate::directory::calls::{MemberCallError, MemberList, ask_each_address, ask_to_join};
+use crate::directory::discovery::{AgreementError, MemberRefused, agree};
 use crate::directory::member_directory::MemberDirectory;
 use crate::{MemberId, OtherClusters, StartError, Waiting};
 
@@ -28,8 +28,7 @@ const REJECTED_BY_ETCD: &str = "given member URLs are invalid";
 
 #[derive(Debug, Default)]
 struct MemberResponses {
-    /// Cluster ID and members by URL. The cluster ID is 0 if the member does not know it yet.
-    by_url: BTreeMap<String, (u64, Vec<etcd::Member>)>,
+    by_url: Vec<(String, MemberList)>,
     /// One line for each URL that did not respond, with the reason.
     reasons: BTreeSet<String>,
 }
@@ -62,29 +61,40 @@ async fn is_tikv_pd(tls: &Tls, url: &str) -> bool {
 ///
 /// # Errors
 /// The URLs belong to more than one cluster.
-pub(crate) async fn runs(tls: &Tls, urls: &BTreeSet<String>) -> Result<bool, OtherClusters> {
+async fn runs(tls: &Tls, urls: &BTreeSet<String>) -> Result<bool, OtherClusters> {
     let survey = MemberResponses::of(tls, urls).await;
     survey.one_cluster()?;
     Ok(!survey.by_url.is_empty())
 }
 
-/// Waits until a group is running at one of these URLs while this member has no agreement. With an agreement,
-/// the running group may be the one that this member agreed on.
-///
-/// # Errors
-/// The URLs belong to more than one cluster.
-pub(super) async fn until_runs(
+/// Returns the members of a new group after all have agreed, or `None` if a group is already running.
+pub(super) async fn agree_unless_a_group_runs(
     directory: &MemberDirectory,
     urls: &BTreeSet<String>,
-) -> Result<(), StartError> {
-    loop {
-        sleep(ASK_PAUSE).await;
-        if directory.agreement().is_none()
-            && runs(directory.tls(), urls).await?
-            && directory.agreement().is_none()
-        {
-            return Ok(());
+    waiting: &Waiting,
+) -> Result<Option<Vec<AgreedMember>>, StartError> {
+    // With an agreement, the running group may be the one that this member has agreed on.
+    let is_free = || directory.agreement().is_none();
+    let another_runs =
+        async || Ok::<_, OtherClusters>(is_free() && runs(directory.tls(), urls).await? && is_free());
+    let until_another_runs = async {
+        while !another_runs().await? {
+            sleep(ASK_PAUSE).await;
         }
+        Ok(None)
+    };
+
+    if another_runs().await? {
+        return Ok(None);
+    }
+    let agreed = tokio::select! {
+        agreed = agree(directory, waiting) => agreed,
+        found = until_another_runs => return found,
+    };
+    match agreed {
+        // The refusal came from a member of a running group that was too busy to serve the first question.
+        Err(AgreementError::Refused(_)) if another_runs().await? => Ok(None),
+        agreed => Ok(Some(agreed?)),
     }
 }
 
@@ -146,13 +156,12 @@ pub async fn join(
 impl MemberResponses {
     /// Asks all members concurrently, so that one that hangs delays no other.
     async fn of(tls: &Tls, urls: &BTreeSet<String>) -> Self {
-        let asked = urls.iter().map(|url| async move { (url, ask_for_members(tls, url).await) });
+        let asked = urls.iter().map(|url| async move { (url, ask_each_address(tls, url).await) });
+        let responses = join_all(asked).await.into_iter();
         let mut survey = Self::default();
-        for (url, response) in join_all(asked).await {
+        for (url, response) in responses.flat_map(|(url, all)| all.into_iter().map(move |it| (url, it))) {
             match response {
-                Ok(response) => {
-                    survey.by_url.insert(url.clone(), response);
-                }
+                Ok(response) => survey.by_url.push((url.clone(), response)),
                 Err(MemberCallError::Refused(reason) | MemberCallError::Outstanding(reason)) => {
                     survey.reasons.insert(format!("{url}: {reason}"));
                 }
@@ -175,9 +184,9 @@ impl MemberResponses {
 
     /// The URLs to ask: all that responded, and those of the members that they named.
     fn candidates(&self) -> BTreeSet<String> {
-        let named = self.by_url.values().flat_map(|(_, members)| members);
+        let named = self.by_url.iter().flat_map(|(_, (_, members))| members);
         let named = named.flat_map(|member| member.client_ur_ls.iter().cloned());
-        self.by_url.keys().cloned().chain(named).collect()
+        self.by_url.iter().map(|(url, _)| url.clone()).chain(named).collect()
     }
 }
 

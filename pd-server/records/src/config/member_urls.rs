@@ -221,7 +221,7 @@ fn first_members(
     }
 
     // A member that is not in the list can only join a group, or already belongs to one.
-    Ok(if is_listed || join.is_empty() && !identity.is_kept_name { listed } else { alone() })
+    Ok(if is_listed || join.is_empty() && !identity.has_history { listed } else { alone() })
 }
 
 /// Rejects a URL that is among `others`, too.

@@ -283,7 +283,8 @@ impl Config {
 struct Identity {
     name: String,
     /// True if no name is given, and the data directory has one.
-    is_kept_name: bool,
+    /// The member has been started before, so `initial-cluster` need not list its present name.
+    has_history: bool,
     data_dir: PathBuf,
     shadow: Option<ServerUrl>,
 }
@@ -298,7 +299,8 @@ impl Identity {
         let given_name = own.name.clone().or_else(|| shadow.as_ref().map(|_| shadow::NAME.to_owned()));
         // The host name can change, but the member in the directory keeps its name.
         let kept_name = directory.as_deref().filter(|_| given_name.is_none()).and_then(data_dir::name_in);
-        let is_kept_name = kept_name.is_some();
+        let record = directory.as_deref().and_then(data_dir::record_in);
+        let has_history = kept_name.is_some() || record.and_then(|it| it.group).is_some_and(|it| it.started);
         let name = given_name.or(kept_name).unwrap_or_else(|| format!("pd-{}", host.name));
         check_name(&name).map_err(|reason| wrong("name", reason))?;
         let is_new = || directory.as_deref().and_then(data_dir::name_in).as_deref() != Some(name.as_str());
@@ -308,7 +310,7 @@ impl Identity {
 
         let data_dir = directory.unwrap_or_else(|| format!("default.{name}").into());
         check_new_path(&data_dir).map_err(|reason| wrong("data-dir", reason))?;
-        Ok(Self { name, is_kept_name, data_dir, shadow })
+        Ok(Self { name, has_history, data_dir, shadow })
     }
 }
 

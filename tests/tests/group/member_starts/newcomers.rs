@@ -349,7 +349,7 @@ async fn pd_ctl(url: &str, words: &[&str]) -> Result<(String, String)> {
     Ok((text(&done.stdout), text(&done.stderr)))
 }
 
-fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;

@@ -355,9 +355,9 @@ codes! {
         "Until the store serves more, or for 30 min after it has last been at that level. If it happens again, that time grows to 2 h.",
         "Check the store's CPU, disk and quotas. If it is simply smaller than the others, lower its leader weight with `pd-ctl store weight`.";
     GcUnconfirmed, "GC_UNCONFIRMED", Attention, "A service may need data that is gone",
-        "A barrier dates from before a recovery. The lost group may have collected garbage beyond it, in which case that backup or changefeed reads incomplete data.",
-        "Until the barrier has passed the time of the recovery, or the GC safe point has advanced.",
-        "Compare the time in the message with `tikv_gc_safe_point` in TiDB's table `mysql.tidb`. If the safe point is later, start that backup or changefeed afresh.";
+        "A barrier lies more than 10 min before a recovery from outdated records. The lost group may have collected garbage beyond it, so PD does not renew it.",
+        "Until the barrier is gone or has moved on, or the GC safe point has advanced.",
+        "Start that backup or changefeed afresh, and delete its barrier if it remains. `tikv_gc_safe_point` in TiDB's table `mysql.tidb` shows how far GC had come.";
     GcHeldBack, "GC_HELD_BACK", Attention, "Garbage collection is held back",
         "A transaction or a service, such as a backup or changefeed, still needs an old snapshot. Stores keep every version since then, so disks fill up and reads slow down.",
         "When that snapshot is older than 24 h, or when a GC record cannot be read.",

@@ -153,9 +153,10 @@ async fn grant(
                 format!("request_r_u: {} kinds of tokens for one group, at most {KINDS_MAX}", needed.len());
             return Err(Status::invalid_argument(text));
         }
+        let mut spent = spent.map_or(0.0, |spent| spent.r_r_u + spent.w_r_u);
         let grant = |item: wire::RequestUnitItem| {
-            let client = request.client_unique_id;
-            let grant = session.resource_groups.request(&id, client, item.value, period)?;
+            let (client, spent) = (request.client_unique_id, std::mem::take(&mut spent));
+            let grant = session.resource_groups.request(&id, client, item.value, spent, period)?;
             let settings = wire::TokenLimitSettings { burst_limit: grant.burst, ..Default::default() };
             Some(wire::GrantedRuTokenBucket {
                 r#type: item.r#type,

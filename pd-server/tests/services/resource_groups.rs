@@ -60,11 +60,11 @@ async fn clients_share_the_tokens_of_their_group() {
     add(&mut client, group("free", -1)).await.unwrap();
 
     assert_eq!(acquire(&mut client, "batch", 1, 600.0).await, (600.0, 0), "saved tokens come at once");
-    // The 400 that are left are spread over two periods, and divided.
-    for number in [2, 1] {
-        let (tokens, trickle_ms) = acquire(&mut client, "batch", number, 600.0).await;
-        assert!((90.0..130.0).contains(&tokens) && trickle_ms == 10_000, "{tokens} over {trickle_ms} ms");
-    }
+    // The 400 that are left are spread over two periods.
+    let (tokens, trickle_ms) = acquire(&mut client, "batch", 2, 600.0).await;
+    assert!((200.0..240.0).contains(&tokens) && trickle_ms == 10_000, "{tokens} over {trickle_ms} ms");
+    // The first client reports that it has spent only 7, so the bucket has the rest again.
+    assert_eq!(acquire(&mut client, "batch", 1, 990.0).await, (990.0, 0));
     assert_eq!(acquire(&mut client, "free", 1, 1e9).await, (1e9, 0), "no limit");
 
     add(&mut client, group("moderated", -2)).await.unwrap();

@@ -6,19 +6,19 @@
 
 mod consumption;
 mod group;
+mod groups;
 mod peak;
 mod saving;
 mod service_limit;
 mod token_bucket;
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 pub use consumption::{Consumed, Work};
 pub use group::{DEFAULT_GROUP, default_group, keyspace_id, limits};
+use groups::Groups;
 use parking_lot::Mutex;
 use pd_kv::audit_record::AuditRecord;
 use pd_kv::etcd::Etcd;
@@ -38,9 +38,6 @@ use tracing::{info, warn};
 
 use crate::config;
 use crate::keyspaces::{self, KeyspaceError, NO_KEYSPACE_ID};
-
-/// Limit for the number of groups of all keyspaces.
-const GROUPS_MAX: usize = 10_000;
 
 /// Identifies a group. [`NO_KEYSPACE_ID`] stands for clients without a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,8 +73,6 @@ pub struct ResourceGroups {
     /// Notified when a group has consumption that is not saved yet.
     unsaved: Arc<Notify>,
 }
-
-type Groups = BTreeMap<GroupId, Group>;
 
 /// The groups and the limits of keyspaces as a new leader finds them.
 pub struct StoredGroups {
@@ -130,7 +125,7 @@ impl StoredGroups {
     /// Reads the groups for a new leader term. Blocks on the disk. A broken record is left out, because it
     /// must not keep this member from leading.
     pub fn load(kv: &Kv) -> Result<Self, KvError> {
-        let mut groups = BTreeMap::new();
+        let mut groups = Groups::default();
         for prefix in [keys::RESOURCE_GROUP_SETTINGS, keys::RESOURCE_GROUP_KEYSPACE_SETTINGS] {
             for record in kv.range(&KeyRange::prefix(prefix), 0, None)?.kvs {
                 let settings = ResourceGroup::decode(record.value.clone());
@@ -173,10 +168,7 @@ impl ResourceGroups {
     /// The groups of a keyspace, by name.
     pub async fn list(&self, keyspace_id: u32) -> Result<Vec<GroupView>, GroupError> {
         self.begin_keyspace(keyspace_id).await?;
-        let first = GroupId { keyspace_id, name: String::new() };
-        let groups = self.groups.lock();
-        let all = groups.range((Bound::Included(first), Bound::Unbounded));
-        Ok(all.take_while(|(id, _)| id.keyspace_id == keyspace_id).map(|(_, group)| group.view()).collect())
+        Ok(self.groups.lock().of_keyspace(keyspace_id).map(Group::view).collect())
     }
 
     pub fn all(&self) -> Vec<(GroupId, GroupView)> {
@@ -194,15 +186,7 @@ impl ResourceGroups {
         let (id, settings) = group::check(asked)?;
         self.begin_keyspace(id.keyspace_id).await?;
         let alone = self.alone().await;
-        {
-            let groups = self.groups.lock();
-            if groups.len() >= GROUPS_MAX && !groups.contains_key(&id) {
-                let text = format!(
-                    "there are {GROUPS_MAX} resource groups already, which is the limit; delete some of them first"
-                );
-                return Err(GroupError::Refused(text));
-            }
-        }
+        self.groups.lock().check_room(&id, &settings)?;
         let ops = vec![put(&id, &settings), Op::delete(id.state_key())];
         self.commit(alone, ops, move |groups| {
             info!(keyspace = id.keyspace_id, group = id.name, "resource group added");
@@ -227,11 +211,13 @@ impl ResourceGroups {
         if group::limits(&settings).is_none() && limits_before.is_some() {
             settings.r_u_settings = limits_before;
         }
+        self.groups.lock().check_room(&id, &settings)?;
         let put = vec![put(&id, &settings)];
         self.commit(alone, put, move |groups| {
             info!(keyspace = id.keyspace_id, group = id.name, "resource group changed");
-            let group = groups.entry(id).or_insert_with(|| Group::new(settings.clone()));
+            let mut group = groups.remove(&id).unwrap_or_else(|| Group::new(settings.clone()));
             group.replace_settings(settings);
+            groups.insert(id, group);
         })
         .await
     }
@@ -241,7 +227,7 @@ impl ResourceGroups {
             return Err(GroupError::Reserved);
         }
         let alone = self.alone().await;
-        if !self.groups.lock().contains_key(id) {
+        if self.groups.lock().get(id).is_none() {
             return Err(GroupError::NotFound(id.name.clone()));
         }
         let delete = vec![
@@ -256,15 +242,28 @@ impl ResourceGroups {
         .await
     }
 
-    /// Grants tokens to a client of a group, for its next `period`. `None` for a group that does not exist or
-    /// has no limits in its settings.
-    pub fn request(&self, id: &GroupId, client: u64, needed: f64, period: Duration) -> Option<Grant> {
+    /// Grants tokens to a client of a group for its next `period`, given what it has `spent` since its last
+    /// request. `None` for a group that does not exist or has no limits in its settings.
+    pub fn request(
+        &self,
+        id: &GroupId,
+        client: u64,
+        needed: f64,
+        spent: f64,
+        period: Duration,
+    ) -> Option<Grant> {
         let mut groups = self.groups.lock();
         let group = groups.get_mut(id)?;
         let bucket = group.bucket.as_mut()?;
         group.is_used = true;
-        let request =
-            TokenRequest { client, group: &id.name, priority: group.settings.priority, needed, period };
+        let request = TokenRequest {
+            client,
+            group: &id.name,
+            priority: group.settings.priority,
+            needed,
+            spent,
+            period,
+        };
         let mut limits = self.service_limits.lock();
         Some(token_bucket::grant(bucket, limits.bucket(id.keyspace_id), request, BootTime::now()))
     }
@@ -308,7 +307,7 @@ impl ResourceGroups {
     /// changed.
     pub async fn begin_keyspace(&self, keyspace_id: u32) -> Result<(), GroupError> {
         let id = GroupId { keyspace_id, name: DEFAULT_GROUP.to_owned() };
-        if self.groups.lock().contains_key(&id) {
+        if self.groups.lock().get(&id).is_some() {
             return Ok(());
         }
         if keyspace_id != NO_KEYSPACE_ID {
@@ -318,7 +317,10 @@ impl ResourceGroups {
         let loaded = id.clone();
         let group =
             self.kv.off_thread(move |kv| Group::load(kv, &loaded, default_group(keyspace_id))).await?;
-        self.groups.lock().entry(id).or_insert(group);
+        let mut groups = self.groups.lock();
+        if groups.get(&id).is_none() {
+            groups.insert(id, group);
+        }
         Ok(())
     }
 

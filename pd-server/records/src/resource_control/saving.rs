@@ -49,7 +49,9 @@ impl ResourceGroups {
             if let Err(error) = self.etcd.plain_txn(Txn::of(ops)).await {
                 let mut groups = self.groups.lock();
                 for id in ids {
-                    groups.entry(id.clone()).and_modify(|group| group.is_unsaved = true);
+                    if let Some(group) = groups.get_mut(id) {
+                        group.is_unsaved = true;
+                    }
                 }
                 return Err(error);
             }

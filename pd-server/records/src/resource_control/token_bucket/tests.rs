@@ -1,56 +1,13 @@
-//! Runs buckets in a closed loop with a model of TiDB, which asks only for what it has been able to spend.
+//! Runs buckets in a closed loop with a model of TiDB, and judges rates and waits.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::tidb::{STEP_S, Tidb};
 use super::*;
 
 const RATE: f64 = 10_000.0;
-const STEP_S: f64 = 0.05;
 const PERIOD: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Default)]
-struct Tidb {
-    group: usize,
-    /// What its users would spend per second. `None` while it is dead.
-    demand: Option<f64>,
-    tokens: f64,
-    speed: f64,
-    burst: f64,
-    trickles_until: f64,
-    /// It asks early if it has fewer tokens than this after that time.
-    low: (f64, f64),
-    asked_at: f64,
-    mean: f64,
-    spent: f64,
-}
-
-impl Tidb {
-    fn step(&mut self, now: f64, ask: impl FnOnce(f64) -> Grant) {
-        let Some(demand) = self.demand else { return };
-        self.tokens = (self.tokens + self.speed * STEP_S).min(self.burst);
-        let spent = self.tokens.min(demand * STEP_S);
-        self.tokens -= spent;
-        self.spent += spent;
-        self.mean += (spent / STEP_S - self.mean) * STEP_S;
-
-        let is_low = self.tokens < self.low.0 && now >= self.low.1;
-        if !is_low && now - self.asked_at < if demand > 0.0 { 5.0 } else { 20.0 } {
-            return;
-        }
-        let grant = ask(5.5 * self.mean - self.tokens);
-        let tokens = grant.tokens + self.speed * (self.trickles_until - now).max(0.0);
-        let trickle = grant.trickle.as_secs_f64();
-        (self.asked_at, self.trickles_until, self.burst) = (now, now + trickle, grant.burst as f64);
-        if grant.trickle.is_zero() {
-            self.tokens += tokens;
-            (self.speed, self.low) = (0.0, (self.tokens.min(5.0 * self.mean) / 10.0, now));
-        } else {
-            let quiet = if trickle > 1.25 { trickle - 1.25 } else { f64::midpoint(trickle, 1.25) };
-            (self.speed, self.low) = (tokens / trickle, (1.0, now + quiet));
-        }
-    }
-}
 
 /// A group's position is its priority.
 #[derive(Default)]
@@ -64,17 +21,21 @@ struct Tenant {
 impl Tenant {
     /// Returns what each server has spent per second.
     fn run(&mut self, seconds: f64) -> Vec<f64> {
-        for _ in 0..(seconds / STEP_S) as usize {
+        for _ in 0..(seconds / STEP_S).round() as usize {
             self.now += STEP_S;
             for (client, server) in (0..).zip(&mut self.servers) {
                 let (bucket, priority) = (&mut self.groups[server.group], server.group as u32);
-                server.step(self.now, |needed| {
-                    let request = TokenRequest { client, group: "", priority, needed, period: PERIOD };
+                server.step(self.now, |needed, spent| {
+                    let request = TokenRequest { client, group: "", priority, needed, spent, period: PERIOD };
                     grant(bucket, self.limit.as_mut(), request, BootTime((self.now * 1e9) as u64))
                 });
             }
         }
         self.servers.iter_mut().map(|server| std::mem::take(&mut server.spent) / seconds).collect()
+    }
+
+    fn debt(&self) -> f64 {
+        self.groups.iter().chain(&self.limit).map(|bucket| -bucket.saved).fold(0.0, f64::max)
     }
 
     fn draw_demands(&mut self, random: &mut StdRng) {
@@ -115,11 +76,7 @@ fn tenant(random: &mut StdRng) -> Tenant {
         false => (vec![bucket(1, -1), bucket(1, -1), bucket(4_000, 4_000)], Some(whole)),
     };
     let count = random.random_range(1..=12);
-    let server = |_| Tidb {
-        group: random.random_range(0..groups.len()),
-        asked_at: random.random_range(-5.0..0.0),
-        ..Tidb::default()
-    };
+    let server = |_| Tidb::new(random.random_range(0..groups.len()), None, random.random_range(-5.0..0.0));
     Tenant { servers: (0..count).map(server).collect(), groups, limit, now: 0.0 }
 }
 
@@ -131,10 +88,14 @@ fn after_any_change_each_client_soon_has_its_fair_share() {
         for _ in 0..3 {
             tenant.draw_demands(random);
             tenant.run(40.0);
+            let debt = tenant.debt();
             let (spent, fair) = (tenant.run(60.0), tenant.fair_shares());
+            // Repaying takes long if nobody has much more than an equal share.
+            let repaid = (debt - tenant.debt()).max(0.0) / 60.0;
             let (all, possible) = (spent.iter().sum::<f64>(), fair.iter().sum::<f64>());
-            let is_fair = spent.iter().zip(&fair).all(|(spent, fair)| *spent >= 0.9 * fair - 0.02 * RATE);
-            let is_used = all >= 0.95 * possible - 12.0 && all <= 1.05 * possible;
+            let is_fair =
+                spent.iter().zip(&fair).all(|(spent, fair)| spent + repaid >= 0.9 * fair - 0.02 * RATE);
+            let is_used = all + repaid >= 0.95 * possible - 12.0 && all <= 1.05 * possible;
             assert!(is_fair && is_used, "seed {seed}: {spent:.0?} instead of {fair:?}");
         }
     }
@@ -159,15 +120,78 @@ fn demands_that_keep_changing_do_not_exceed_the_rate() {
     }
 }
 
+/// Batch jobs beside servers that stay below an equal share, with small statements and large ones.
+#[test]
+fn light_servers_wait_no_longer_than_with_an_equal_share_and_busy_ones_get_the_rest() {
+    const ROUNDS: u32 = 300;
+    for seed in 0..100 {
+        let random = &mut StdRng::seed_from_u64(seed);
+        let count = random.random_range(2..=12);
+        let (busy, equal) =
+            (random.random_range(0..count).min(random.random_range(1..4)), RATE / count as f64);
+        let server = |index| {
+            let light = if random.random_bool(0.3) { 0.0 } else { random.random_range(0.0..0.5 * equal) };
+            Tidb::new(0, Some(if index < busy { 2.0 * RATE } else { light }), random.random_range(-5.0..0.0))
+        };
+        let servers = (0..count).map(server).collect();
+        let whole = bucket(10_000, 10_000);
+        let (group, limit) = if seed % 2 == 0 { (whole, None) } else { (bucket(1, -1), Some(whole)) };
+        let mut tenant = Tenant { groups: vec![group], limit, servers, now: 0.0 };
+        tenant.run(40.0);
+
+        // What each server would still be waiting for if it had exactly an equal share.
+        let (mut backlogs, mut total) = (vec![0.0; count], 0.0);
+        for _ in 0..ROUNDS {
+            for (server, backlog) in tenant.servers.iter_mut().zip(&backlogs).skip(busy) {
+                if *backlog == 0.0 && random.random_bool(0.08) {
+                    server.begin_statement(random.random_range(0.0..8.0 * equal), tenant.now);
+                }
+            }
+            // Nothing else was spent since the last round.
+            let costs = Vec::from_iter(tenant.servers.iter().map(|server| server.spent));
+            for (index, spent) in tenant.run(1.0).into_iter().enumerate() {
+                if let Some(wait_s) = tenant.servers[index].wait_s.take() {
+                    let fair_s = costs[index] / equal;
+                    // Each request to PD takes a step.
+                    assert!(
+                        wait_s <= 1.01 * fair_s + 4.0 * STEP_S,
+                        "seed {seed}: {wait_s} s, not {fair_s} s"
+                    );
+                }
+                backlogs[index] = f64::max(backlogs[index] + spent - equal, 0.0);
+                total += spent / f64::from(ROUNDS);
+            }
+        }
+        assert!(total <= 1.03 * RATE && (busy == 0 || total >= 0.9 * RATE), "seed {seed}: {total:.0} RU/s");
+    }
+}
+
+/// TiDB learns the cost of a read only from its response, so it can overdraw by any amount.
+#[test]
+fn the_overdraft_of_one_server_does_not_slow_down_the_others() {
+    let mut bucket = bucket(10_000, 10_000);
+    for second in (0..60).step_by(5) {
+        let mut speed = |client, spent| {
+            let request = TokenRequest { client, group: "", priority: 0, needed: 1e6, spent, period: PERIOD };
+            let grant = grant(&mut bucket, None, request, BootTime(second * 1_000_000_000));
+            grant.tokens / PERIOD.as_secs_f64()
+        };
+        speed(1, if second == 20 { 1e6 } else { 25_000.0 });
+        let other = speed(2, 25_000.0);
+        assert!(other >= 0.49 * RATE, "{other} RU/s after {second} s");
+    }
+}
+
 fn ask(bucket: &mut TokenBucket, needed: f64, second: u64) -> Grant {
-    let request = TokenRequest { client: 1, group: "", priority: 0, needed, period: PERIOD };
+    let request = TokenRequest { client: 1, group: "", priority: 0, needed, spent: needed, period: PERIOD };
     grant(bucket, None, request, BootTime(second * 1_000_000_000))
 }
 
 #[test]
 fn the_burst_limit_decides_what_comes_immediately() {
     assert_eq!(ask(&mut bucket(1, -1), 1e12, 0), Grant { tokens: 1e12, trickle: Duration::ZERO, burst: -1 });
-    assert_eq!(ask(&mut bucket(2_000, 0), 100.0, 0), Grant { tokens: 100.0, trickle: PERIOD, burst: 0 });
+    let trickle = Duration::from_millis(500);
+    assert_eq!(ask(&mut bucket(2_000, 0), 1_000.0, 0), Grant { tokens: 1_000.0, trickle, burst: 2_000 });
     let mut saving = bucket(1_000, 3_000);
     assert!(
         ask(&mut saving, 3_000.0, 0).trickle.is_zero() && ask(&mut saving, 3_000.0, 60).trickle.is_zero()
@@ -187,7 +211,7 @@ fn new_limits_forgive_debts() {
 #[test]
 fn the_grant_of_a_client_that_loses_its_share_still_counts() {
     let mut bucket = bucket(10, 10);
-    let share = ClientShare { trickling: 1_000.0, period_s: 5.0, ..Default::default() };
+    let share = Client { trickling: 1_000.0, period_s: 5.0, ..Default::default() };
     bucket.clients.extend((2..).take(CLIENTS_MAX).map(|client| ((client, String::new()), share)));
     let before = bucket.tokens();
     let granted = ask(&mut bucket, 1.0, 0).tokens;
@@ -201,12 +225,4 @@ fn absurd_numbers_leave_a_bucket_usable() {
             assert!(ask(&mut bucket, needed, 1).tokens.is_normal() && bucket.tokens().is_finite());
         }
     }
-}
-
-#[test]
-fn an_idle_client_of_a_saturated_group_does_not_wait_long_for_its_first_request() {
-    let servers = [0.0, 2.0 * RATE].map(|demand| Tidb { demand: Some(demand), ..Tidb::default() }).into();
-    let mut tenant = Tenant { groups: vec![bucket(10_000, 10_000)], servers, ..Tenant::default() };
-    tenant.run(100.0);
-    assert!(tenant.servers[0].speed > 0.4 * RATE, "{}", tenant.servers[0].speed);
 }

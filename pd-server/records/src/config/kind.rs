@@ -127,6 +127,7 @@ impl SettingKind {
             | (Self::Whole | Self::Int, Toml::Float(_))
             | (Self::Text | Self::Duration | Self::Size | Self::List, Toml::Datetime(_)) => Err(None),
             (Self::Size, Toml::Integer(bytes)) => self.accept(&bytes.to_string().into()).map_err(|_| None),
+            (Self::Size, Toml::Float(bytes)) => self.accept(&bytes.to_string().into()).map_err(|_| None),
             (Self::Array, Toml::String(text)) => {
                 Ok(text.split(',').map(str::trim).filter(|part| !part.is_empty()).collect())
             }
@@ -237,6 +238,14 @@ mod tests {
         ] {
             assert_eq!(accept(name, sent.clone()), Ok(kept), "{name} {sent}");
         }
+    }
+
+    #[test]
+    fn a_size_in_the_file_may_be_any_number_of_bytes() {
+        for value in [Toml::Integer(1 << 33), Toml::Float(8_589_934_592.0)] {
+            assert_eq!(SettingKind::Size.accept_toml(&value), Ok(json!("8GiB")));
+        }
+        assert!(SettingKind::Size.accept_toml(&Toml::Float(f64::INFINITY)).is_err());
     }
 
     #[test]

@@ -163,10 +163,10 @@ const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
 /// Reads a duration in Go's form: numbers with units in any order, such as `1h30m`, `1.5s`, `100ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is not a duration, such as 30m, 1h30m or 500ms");
-    if text == "0" {
+    let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
+    if rest == "0" {
         return Ok(Duration::ZERO);
     }
-    let mut rest = text;
     let mut total = Duration::ZERO;
     loop {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(wrong)?;
@@ -178,7 +178,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
             "m" => 60.0,
             "s" => 1.0,
             "ms" => 1e-3,
-            "us" | "µs" => 1e-6,
+            // The micro sign and the Greek letter.
+            "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
             "ns" => 1e-9,
             _ => return Err(wrong()),
         };
@@ -190,27 +191,31 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
             break;
         }
     }
+    if text.starts_with('-') && !total.is_zero() {
+        return Err(wrong());
+    }
     if total > DURATION_MAX {
         return Err(format!("{text:?} is too long: at most {} are kept", format_duration(DURATION_MAX)));
     }
     Ok(total)
 }
 
-/// Reads a size: a number of bytes, or a number with a unit such as `KiB`, `MB`, `GiB`.
+/// Reads a size such as `512MiB`, `8G` or `1.5gb`. As in tikv/pd, all units are powers of 1,024, their `i` and
+/// `B` are optional, and a part of a byte is dropped.
 pub(super) fn parse_size(text: &str) -> Result<u64, String> {
     let wrong = || format!("{text:?} is not a size, such as 512MiB or 8GiB");
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
-    let shift = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" => 0,
-        "kb" | "kib" => 10,
-        "mb" | "mib" => 20,
-        "gb" | "gib" => 30,
-        "tb" | "tib" => 40,
-        _ => return Err(wrong()),
-    };
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    number.checked_mul(1 << shift).ok_or_else(wrong)
+    let unit = unit.trim().to_ascii_lowercase();
+    let unit = unit.strip_suffix('b').unwrap_or(&unit);
+    let unit = unit.strip_suffix('i').unwrap_or(unit);
+    let power = ["", "k", "m", "g", "t", "p"].iter().position(|known| *known == unit).ok_or_else(wrong)?;
+    let unit_bytes = 1_u64 << (10 * power);
+    let (whole, fraction) = number.split_at(number.find('.').unwrap_or(number.len()));
+    let whole: u64 = whole.parse().map_err(|_| wrong())?;
+    let fraction: f64 = if fraction.is_empty() { 0.0 } else { fraction.parse().map_err(|_| wrong())? };
+    let rest = (fraction * unit_bytes as f64) as u64;
+    whole.checked_mul(unit_bytes).and_then(|bytes| bytes.checked_add(rest)).ok_or_else(wrong)
 }
 
 /// Writes a duration in Go's form: `1h30m0s`, `1.5s`, `50ms`, `0s`.
@@ -326,10 +331,30 @@ mod tests {
             ("0", 0),
             ("2m500ms", 120_500),
             ("1H30M", 5_400_000),
+            ("+5s", 5_000),
+            ("-0", 0),
+            ("-0s", 0),
+            (".5s", 500),
+            ("5.s", 5_000),
+            ("2000\u{b5}s", 2),
+            ("2000\u{3bc}s", 2),
         ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        for text in ["", "5", "m", "5 m", "-5m", "5min", "1h30", "1..5s", "1e9h", "99999999999999999999h"] {
+        for text in [
+            "",
+            "+",
+            "+-5m",
+            "5",
+            "m",
+            "5 m",
+            "-5m",
+            "5min",
+            "1h30",
+            "1..5s",
+            "1e9h",
+            "99999999999999999999h",
+        ] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
     }
@@ -370,12 +395,13 @@ mod tests {
         for text in ["0B", "12B", "8GiB", "150MiB", "1025B", "16384TiB"] {
             assert_eq!(format_size(parse_size(text).unwrap()), text);
         }
-        for (text, bytes) in
-            [("8GiB", 8 << 30), ("150MB", 150 << 20), ("12", 12), ("1 KiB", 1_024), ("8gib", 8 << 30)]
-        {
+        for text in ["8GiB", "8gib", "8GB", "8G", "8g", "8Gi", "8 G", "8.0GiB", "8192M", "0.0078125T"] {
+            assert_eq!(parse_size(text), Ok(8 << 30), "{text}");
+        }
+        for (text, bytes) in [("12", 12), ("12iB", 12), ("1.5GiB", 3 << 29), ("0.1k", 102), ("1P", 1 << 50)] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
         }
-        for text in ["", "GiB", "8XB", "-1", "99999999999TiB", "1.5GiB"] {
+        for text in ["", "GiB", "8XB", "-1", "99999999999TiB", "1.5.1G", "8.G", ".5G", "8Gbi", "8GiBB"] {
             assert!(parse_size(text).is_err(), "{text}");
         }
         assert_eq!((parse_bool("true"), parse_bool("false")), (Ok(true), Ok(false)));

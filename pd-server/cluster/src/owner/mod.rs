@@ -477,7 +477,7 @@ impl Owner {
     }
 
     /// The cluster version comes only from the configuration, which already contains a version that a store's
-    /// record raised. A version that was read before `records` is older than the one in `records`.
+    /// record changed. A version that was read before `records` is older than the one in `records`.
     fn follow_version(&mut self) {
         let version = self.tasks.replicated_config.now().cluster_version.0.clone();
         if version != self.configured_version {
@@ -574,8 +574,8 @@ impl Owner {
         let (replicated_config, requests) = (tasks.replicated_config.clone(), tasks.requests.clone());
         tasks.runtime.spawn(async move {
             let result = next.write(&writer, keys).await;
-            // The write may have raised the cluster version. A caller who gets a response after this must see
-            // the new one.
+            // The write may have changed the cluster version. A caller who gets a response after this must
+            // see the new one.
             replicated_config.refreshed().await;
             let _ = requests.send(Request::StoreWritten(result)).await;
         });

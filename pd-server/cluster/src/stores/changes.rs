@@ -10,6 +10,7 @@ use pd_kv::keys::Keys;
 use pd_kv::state::{Compare, Kv, KvError, Op, Txn, Writer};
 use pd_records::author::Author;
 use pd_records::config::StoreLimit;
+use pd_records::config::version;
 use prost::Message;
 use proto::metapb;
 use scheduler::{Shortage, StoreId, StoreWeights};
@@ -126,10 +127,11 @@ impl RecordChange {
 impl Proposal {
     /// Writes the change. Returns `false` if the configuration changed meanwhile.
     pub async fn write(self, writer: &Writer, keys: Keys) -> Result<bool, KvError> {
-        let Self { ops, raise, gone, new_tiflash } = self;
+        let Self { ops, version, gone, new_tiflash } = self;
         let mut txn = Txn::of(ops);
-        if raise.is_some() || gone.is_some() || new_tiflash.is_some() {
-            let change = move |kv: &Kv| with_configuration(txn, raise.as_ref(), gone, new_tiflash, kv, &keys);
+        if version.is_some() || gone.is_some() || new_tiflash.is_some() {
+            let change =
+                move |kv: &Kv| with_configuration(txn, version.as_ref(), gone, new_tiflash, kv, &keys);
             txn = writer.off_thread(change).await?;
         }
         Ok(writer.txn(txn).await?.succeeded)
@@ -163,12 +165,15 @@ impl WrittenChange {
 struct DecidedChange {
     change: RecordChange,
     by: Option<Requester>,
+    /// The time of a heartbeat is written every few minutes, which must not undo a cluster version that a
+    /// person has lowered for a downgrade.
+    keeps_version: bool,
 }
 
 pub struct Proposal {
     ops: Vec<Op>,
-    /// The new cluster version, if this change raises it.
-    raise: Option<Version>,
+    /// The new cluster version, if this change leads to another one.
+    version: Option<Version>,
     /// The removed store whose store limit is deleted in the same transaction.
     gone: Option<u64>,
     /// The TiFlash store that registers for the first time, and gets its store limit in the same transaction.
@@ -224,11 +229,12 @@ impl StoreChanges {
         }
         // No other change came in between, so the decision is still valid.
         let decided = self.again.take().or_else(|| self.take_decided(records, too_few_without))?;
-        let version = decided.change.meta().map(|meta| records.version_with(meta));
+        let version =
+            decided.change.meta().filter(|_| !decided.keeps_version).map(|meta| records.version_with(meta));
         let new_store = decided.change.meta().filter(|meta| records.get(meta.id).is_err());
         let proposal = Proposal {
             ops: decided.change.ops(keys),
-            raise: version.filter(|version| version != records.cluster_version()),
+            version: version.filter(|version| version != records.cluster_version()),
             gone: decided.change.removed_store(),
             new_tiflash: new_store.filter(|meta| labels::is_tiflash(&meta.labels)).map(|meta| meta.id),
         };
@@ -243,9 +249,10 @@ impl StoreChanges {
         too_few_without: TooFewWithout<'_>,
     ) -> Option<DecidedChange> {
         while let Some(store_change) = self.waiting.pop_front() {
+            let keeps_version = matches!(store_change, StoreChange::Heartbeat(_));
             let (decided, by) = decide(store_change, records, too_few_without);
             match decided {
-                Ok(Some(change)) => return Some(DecidedChange { change, by }),
+                Ok(Some(change)) => return Some(DecidedChange { change, by, keeps_version }),
                 Ok(None) => respond(by, Ok(())),
                 Err(refusal) => respond(by, Err(refusal.into())),
             }
@@ -433,11 +440,11 @@ pub fn read_cluster_version(kv: &Kv, keys: &Keys) -> Result<Version, KvError> {
     }
 }
 
-/// Adds changes of the configuration to `txn`: a higher cluster version, the removal of a removed store's
+/// Adds changes of the configuration to `txn`: a new cluster version, the removal of a removed store's
 /// limit, and the limit of a new TiFlash store. The configuration is written only if one of them changes it.
 fn with_configuration(
     txn: Txn,
-    raise: Option<&Version>,
+    version: Option<&Version>,
     gone: Option<u64>,
     new_tiflash: Option<u64>,
     kv: &Kv,
@@ -449,25 +456,25 @@ fn with_configuration(
             .map_err(|error| KvError::Storage(format!("replicated configuration: {error}")))?,
         None => Map::new(),
     };
-    let raised = raise.is_some_and(|version| raise_version(&mut config, version));
+    let followed = version.is_some_and(|version| follow_version(&mut config, version));
     let forgotten = gone.is_some_and(|store| forget_limit(&mut config, store));
     let limited = new_tiflash.is_some_and(|store| add_tiflash_limit(&mut config, store).is_some());
     let txn = txn.when(Compare::unchanged(keys.config(), found));
-    if raised || forgotten || limited {
+    if followed || forgotten || limited {
         return Ok(txn.then(Op::put(keys.config(), Value::Object(config).to_string())));
     }
     Ok(txn)
 }
 
-/// Raises the version only if it is higher, because a person may have set a higher one meanwhile.
-fn raise_version(config: &mut Map<String, Value>, version: &Version) -> bool {
+/// Does not go back to an older minor release, because a person may have set a newer one meanwhile.
+fn follow_version(config: &mut Map<String, Value>, version: &Version) -> bool {
     let known =
         config.get(CLUSTER_VERSION).and_then(Value::as_str).and_then(|text| Version::parse(text).ok());
-    let rises = known.is_none_or(|known| known < *version);
-    if rises {
+    let changes = known.is_none_or(|known| known != *version && version::compatible(&known, version));
+    if changes {
         config.insert(CLUSTER_VERSION.to_owned(), Value::String(version.to_string()));
     }
-    rises
+    changes
 }
 
 /// Gives a TiFlash store its own limit. Returns `None` without a change if the user has set another default

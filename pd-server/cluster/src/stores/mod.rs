@@ -121,7 +121,7 @@ impl StoreRecords {
         &self.cluster_version
     }
 
-    /// Call it after a store's registration has raised the version, or a person has set it.
+    /// Call it after a store's registration has changed the version, or a person has set it.
     pub fn set_cluster_version(&mut self, version: Version) {
         self.cluster_version = version;
     }
@@ -312,7 +312,7 @@ impl StoreRecords {
     }
 
     /// The cluster version after the change `changed`: the lowest version of all stores that are not removed,
-    /// but never lower than now. Records with an unreadable version do not count.
+    /// but never of an older minor release than now. Records with an unreadable version do not count.
     pub fn version_with(&self, changed: &metapb::Store) -> Version {
         let others = self.table.values().map(|record| &record.meta).filter(|meta| meta.id != changed.id);
         others
@@ -320,7 +320,8 @@ impl StoreRecords {
             .filter(|meta| meta.node_state() != NodeState::Removed)
             .filter_map(|meta| version::parse(&meta.version).ok())
             .min()
-            .map_or_else(|| self.cluster_version.clone(), |least| least.max(self.cluster_version.clone()))
+            .filter(|least| version::compatible(&self.cluster_version, least))
+            .unwrap_or_else(|| self.cluster_version.clone())
     }
 
     /// Takes a record that is durable now. This does not change the cluster version, which is read from the

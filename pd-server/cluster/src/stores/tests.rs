@@ -67,7 +67,7 @@ fn an_address_is_taken_by_either_address_of_another_store() {
 }
 
 #[test]
-fn the_cluster_version_is_the_least_and_never_falls() {
+fn the_cluster_version_is_the_least_and_keeps_older_minor_releases_out() {
     let mut records = records(&[1]);
     assert_eq!(records.cluster_version().to_string(), "8.5.0");
     assert_eq!(
@@ -82,6 +82,13 @@ fn the_cluster_version_is_the_least_and_never_falls() {
     records.install(leaving);
     let removed_record = records.set_tombstone(1).unwrap();
     assert_eq!(records.version_with(&removed_record).to_string(), "9.0.0");
+}
+
+#[test]
+fn the_cluster_version_falls_when_a_patch_release_is_rolled_back() {
+    let records = StoreRecords::new(vec![store(1, "8.5.6"), store(2, "8.5.6")], Version::new(8, 5, 6));
+    let rolled_back = records.put(&store(2, "8.5.5"), None).unwrap();
+    assert_eq!(records.version_with(&rolled_back), Version::new(8, 5, 5));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::stores::StoreHeartbeat;
 
 /// Each store can be removed.
 const ENOUGH: TooFewWithout<'static> = &|_| None;
@@ -34,7 +35,7 @@ fn a_version_set_by_hand_outlives_a_record_under_way() {
     let change = LabelChange::Merge(vec![label]);
     writes.push(StoreChange::Relabel { id: 1, change, strict: None, by: caller(reply) });
     let proposal = writes.next(&records, &Keys::new(7), ENOUGH).unwrap();
-    assert!(proposal.raise.is_none() && proposal.gone.is_none());
+    assert!(proposal.version.is_none() && proposal.gone.is_none());
     records.set_cluster_version(Version::new(8, 6, 0));
     let written = writes.written(Ok(true), &mut records, 0).unwrap();
     assert_eq!(*records.cluster_version(), Version::new(8, 6, 0));
@@ -44,12 +45,23 @@ fn a_version_set_by_hand_outlives_a_record_under_way() {
 }
 
 #[test]
-fn the_cluster_version_only_rises_with_a_store() {
+fn the_cluster_version_follows_the_stores_except_to_an_older_minor_release() {
     let mut config = object(json!({"cluster-version": "8.6.0"}));
-    assert!(!raise_version(&mut config, &Version::new(8, 5, 9)), "one by hand came first");
-    assert!(raise_version(&mut config, &Version::new(8, 10, 0)));
+    assert!(!follow_version(&mut config, &Version::new(8, 5, 9)), "one by hand came first");
+    assert!(follow_version(&mut config, &Version::new(8, 10, 0)));
     assert_eq!(config["cluster-version"], "8.10.0");
-    assert!(raise_version(&mut Map::new(), &Version::new(0, 0, 1)));
+    assert!(follow_version(&mut Map::new(), &Version::new(0, 0, 1)));
+    assert!(follow_version(&mut object(json!({"cluster-version": "8.5.6"})), &Version::new(8, 5, 5)));
+}
+
+#[test]
+fn a_version_lowered_for_a_downgrade_outlives_the_record_of_a_heartbeat() {
+    let (mut records, mut writes) = (records(), StoreChanges::default());
+    records.set_cluster_version(Version::new(8, 1, 0));
+    let stats = StoreHeartbeat { store_id: 1, ..Default::default() };
+    records.heartbeat(3_600_000_000_000, stats).unwrap();
+    writes.push(StoreChange::Heartbeat(1));
+    assert_eq!(writes.next(&records, &Keys::new(7), ENOUGH).unwrap().version, None);
 }
 
 /// Regression test: a record was too large to be written as a tombstone. The write was repeated forever, and
@@ -86,7 +98,7 @@ fn weights_are_reported_whoever_still_waits_and_none_are_kept_for_a_store_that_i
     drop(reported);
     let proposal = writes.next(&records, &keys, ENOUGH).unwrap();
     assert_eq!(proposal.ops[1], Op::put(keys.store_region_weight(1), "0.5"));
-    assert!(proposal.raise.is_none() && proposal.gone.is_none());
+    assert!(proposal.version.is_none() && proposal.gone.is_none());
     let written = writes.written(Ok(true), &mut records, 0).unwrap();
     let Durable::Weights(store, weights) = &written.durable else { panic!("weights") };
     assert_eq!((*store, *weights), (StoreId(1), wanted.into()));

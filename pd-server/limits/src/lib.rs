@@ -75,10 +75,10 @@ pub const BODY_BYTES_MAX: usize = 1 << 20;
 /// Largest body with placement rules, label rules, affinity groups or key ranges. TiDB sends all tables and
 /// partitions that a statement affects in one request, with about 1 KiB for each.
 pub const RULES_BODY_BYTES_MAX: usize = 256 << 20;
-/// Largest store heartbeat during an unsafe recovery, in which the store lists all its replicas. As in
-/// tikv/pd, this is enough for about 300,000 of them.
-pub const REPORT_BYTES_MAX: usize = 150 << 20;
-/// Largest other gRPC message. Real ones reach a few MiB, with 65,536 ranges for `BatchScanRegions`.
+/// Largest store heartbeat during an unsafe recovery, and largest `BatchScanRegions` request. As in tikv/pd,
+/// this is enough for about 300,000 replicas, or for two million key ranges of a statement.
+pub const LIST_MESSAGE_BYTES_MAX: usize = 150 << 20;
+/// Largest other gRPC message. Real ones reach a few MiB.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Smaller messages do not count while they arrive, because the connection's window already limits their
 /// total size.

@@ -75,6 +75,8 @@ limits! {
     /// Unread gRPC responses. While a response is being encoded, it is in memory twice.
     large_responses: Budget::of_bytes("large-answers", 32 * RESPONSE_BYTES_MAX),
     small_responses: Budget::of_bytes("small-answers", 4 * UNREAD_BYTES_MAX),
+    /// Responses that can need hundreds of MiB until they are read. Their clients cannot ask for parts.
+    huge_responses: Budget::of_permits("huge-answers", 1),
     v1_responses: Budget::of_permits("v1-answers", LONG_RESPONSES_MAX),
     v2_responses: Budget::of_permits("v2-answers", LONG_RESPONSES_MAX),
     page_responses: Budget::of_permits("page-answers", LONG_RESPONSES_MAX),

@@ -47,7 +47,7 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("length of a CPU profile", Time(PROFILE_MAX), Any, "400"),
 
         ("gRPC message", Bytes(MESSAGE_BYTES_MAX), Any, "rejected"),
-        ("`StoreHeartbeat` during unsafe recovery", Bytes(REPORT_BYTES_MAX), Any, "rejected"),
+        ("`BatchScanRegions`; `StoreHeartbeat` during unsafe recovery", Bytes(LIST_MESSAGE_BYTES_MAX), Any, "rejected"),
         ("incomplete message that does not count", Bytes(LARGE_MESSAGE_BYTES), Any, "counts in full"),
         ("incomplete messages", Bytes(INCOMPLETE_BYTES_MAX), Total(&limits.incomplete_messages), exhausted),
         ("HTTP/2 receive window of a call", Bytes(STREAM_WINDOW_BYTES as usize), Any, "the client waits"),
@@ -63,6 +63,7 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("small response", Bytes(SMALL_RESPONSE_BYTES), Any, "counts as large"),
         ("unread large gRPC responses", Bytes(UNREAD_BYTES_MAX), Total(&limits.large_responses), "wait"),
         ("unread small gRPC responses", Bytes(UNREAD_BYTES_MAX), Total(&limits.small_responses), "wait"),
+        ("scans of over 100,000 Regions; hot Region history", Any, Total(&limits.huge_responses), "wait"),
         ("wait for response memory", Time(MEMORY_WITHIN), Any, exhausted),
         ("large responses under `/pd/api/v1`", Any, Total(&limits.v1_responses), retry),
         ("large responses under `/pd/api/v2`", Any, Total(&limits.v2_responses), retry),
@@ -77,7 +78,7 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("Region heartbeat batches queued for the planner", Any, Count(HEARTBEAT_BATCHES_MAX), "the streams wait"),
         ("Regions with a queued heartbeat", Count(HEARTBEATS_KEPT_MAX), Any, "the store waits"),
 
-        ("reads of long key ranges or hot Region history", Any, Total(&limits.long_reads), "wait"),
+        ("reads of long key ranges", Any, Total(&limits.long_reads), "wait"),
         ("passes over many Regions", Any, Total(&limits.region_passes), "wait"),
         ("requests for `why`, `loss` and `map`", Any, Total(&limits.questions), "`BUSY`"),
         ("forecasts", Any, Total(&limits.forecasts), "`BUSY`"),

@@ -234,6 +234,51 @@ async fn a_range_of_regions_without_a_limit_is_not_cut() {
     let listed = get(&server, "/pd/api/v1/regions/key?key=00002&end_key=10249&limit=-1").await;
     let regions = listed["regions"].as_array().unwrap();
     assert_eq!((&listed["count"], regions.len(), &regions[0]["id"]), (&json!(10_247), 10_247, &json!(102)));
+    let everything = json!({"start_key": "", "end_key": "", "retry_limit": 0});
+    let (status, body) = server.http_json("POST", "/pd/api/v1/regions/scatter", &everything).await;
+    assert_eq!(status, 200, "{body}");
+}
+
+#[tokio::test]
+async fn a_statement_may_have_a_million_ranges_and_a_scan_returns_a_whole_large_table() {
+    const REGIONS: u64 = 100_100;
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    let heartbeats = Heartbeats::open(&mut pd).await;
+    let key = |number: u64| Bytes::from(format!("{number:09}"));
+    for id in 0..REGIONS {
+        let (start_key, end_key) = (key(1_000 * id), key(1_000 * (id + 1)));
+        heartbeats.send(&metapb::Region { start_key, end_key, ..region(100 + id, "", "", 2) }).await;
+    }
+    let deadline = Deadline::start();
+    while get(&server, "/pd/api/v1/regions/count").await["count"] != REGIONS {
+        deadline.pause("some Regions do not appear").await;
+    }
+    let mut client = pd.client.clone().max_decoding_message_size(usize::MAX);
+    let range = |start, end| pdpb::KeyRange { start_key: key(start), end_key: key(end) };
+    let statement = (0..1_000_000).map(|row| range(2 * row, 2 * row + 1)).collect();
+    for (ranges, limit, found) in [(statement, 128, 128), (vec![range(0, 1_000 * REGIONS)], -1, REGIONS)] {
+        let request =
+            pdpb::BatchScanRegionsRequest { header: pd.header(), ranges, limit, ..Default::default() };
+        let response = client.batch_scan_regions(request).await.unwrap().into_inner();
+        assert_eq!((response.header.unwrap().error, response.regions.len() as u64), (None, found));
+    }
+    // This second huge response needs the permit of the first.
+    let request = pdpb::ScanRegionsRequest { header: pd.header(), ..Default::default() };
+    assert_eq!(client.scan_regions(request).await.unwrap().into_inner().regions.len() as u64, REGIONS);
+}
+
+#[tokio::test]
+async fn partial_false_keeps_the_other_groups_as_in_tikv_pd() {
+    let server = Server::start();
+    server.bootstrap().await;
+    let bundle = json!([{"group_id": "mine", "rules": [{"id": "all", "role": "voter", "count": 1}]}]);
+    for (query, rules) in [("?partial=false", 2), ("", 1)] {
+        let path = format!("/pd/api/v1/config/placement-rule{query}");
+        let (status, body) = server.http_json("POST", &path, &bundle).await;
+        assert_eq!(status, 200, "{body}");
+        assert_eq!(get(&server, "/pd/api/v1/config/rules").await.as_array().unwrap().len(), rules, "{query}");
+    }
 }
 
 #[tokio::test]

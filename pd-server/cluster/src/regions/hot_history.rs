@@ -25,8 +25,6 @@ use crate::LeaderSessions;
 /// Size of a file, and number of older ones. Together they hold the usual 7 days of three stores with 64 hot
 /// Regions each.
 const ROTATION: Rotation = Rotation { bytes_max: 16 << 20, age_max: None, files_max: Some(7) };
-/// Most records in a response. They take about 10 MiB.
-const RECORDS_MAX: usize = 32_768;
 /// Shortest time between two records of a Region.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
@@ -152,25 +150,14 @@ impl HotHistory {
         }
     }
 
-    /// The wanted records of the last `days`, the oldest first. The error says that there are too many.
-    /// Blocks on the disk.
-    pub fn read(&self, filter: &HistoryFilter, days: u64) -> Result<Vec<HotRegionRecord>, String> {
+    /// The wanted records of the last `days`, the oldest first. Only the size of the files limits their
+    /// number. Blocks on the disk.
+    pub fn read(&self, filter: &HistoryFilter, days: u64) -> Vec<HotRegionRecord> {
         let kept_ms = i64::try_from(days).unwrap_or(i64::MAX).saturating_mul(DAY_MS);
         let since = now_ms().saturating_sub(kept_ms);
-        let mut found = Vec::new();
-        for line in self.0.iter().flat_map(|file| file.lines()) {
-            let Ok(record) = serde_json::from_str::<HotRegionRecord>(&line) else { continue };
-            if record.update_time < since || !filter.accepts(&record) {
-                continue;
-            }
-            if found.len() == RECORDS_MAX {
-                return Err(format!(
-                    "more than {RECORDS_MAX} records match; ask for a shorter period, or for fewer stores or Regions"
-                ));
-            }
-            found.push(record);
-        }
-        Ok(found)
+        let lines = self.0.iter().flat_map(|file| file.lines());
+        let records = lines.filter_map(|line| serde_json::from_str::<HotRegionRecord>(&line).ok());
+        records.filter(|record| record.update_time >= since && filter.accepts(record)).collect()
     }
 }
 
@@ -251,7 +238,7 @@ mod tests {
         history.write(&[old.clone(), read.clone(), written.clone()]);
         let found = |filter: &str, days| {
             let filter = filter.replace("ALL", &format!(r#""start_time": 0, "end_time": {now}"#));
-            history.read(&serde_json::from_str(&filter).unwrap(), days).unwrap()
+            history.read(&serde_json::from_str(&filter).unwrap(), days)
         };
         assert_eq!(found("{ALL}", 7), [old.clone(), read.clone(), written.clone()]);
         assert_eq!(found("{ALL}", 1), [read.clone(), written.clone()], "the first one is too old");
@@ -259,5 +246,16 @@ mod tests {
         assert_eq!(found(r#"{ALL, "hot_region_type": ["Write"]}"#, 7), [written]);
         assert!(found(r#"{ALL, "is_learners": [true]}"#, 7).is_empty());
         assert!(found("{}", 7).is_empty(), "it ends in 1970");
+    }
+
+    /// TiDB shows no rows after an error, and cannot ask for parts.
+    #[test]
+    fn two_days_of_three_busy_stores_are_returned_completely() {
+        const RECORDS: u64 = 2 * 144 * 3 * 64;
+        let directory = tempfile::tempdir().unwrap();
+        let (history, now) = (HotHistory::open(directory.path(), &Cipher::default()), now_ms());
+        history.write(&Vec::from_iter((0..RECORDS).map(|id| record(id, now, HotRegionType::Write))));
+        let filter = HistoryFilter { end_time: now, ..HistoryFilter::default() };
+        assert_eq!(history.read(&filter, 7).len() as u64, RECORDS);
     }
 }

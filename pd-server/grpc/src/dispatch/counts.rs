@@ -60,7 +60,7 @@ impl MethodCounts {
         let (service, name) = rpc.path.trim_start_matches('/').split_once('/').unwrap_or_default();
         Self {
             labels: [("grpc_type", rpc.kind), ("grpc_service", service), ("grpc_method", name)],
-            is_region_lookup: matches!(rpc.special, Some(Special::RegionLookup)),
+            is_region_lookup: matches!(rpc.special, Some(Special::RegionLookup | Special::RangeLookup)),
             started: AtomicU64::default(),
             handled: Default::default(),
             received: Arc::default(),

@@ -33,7 +33,7 @@ use http::{Request, Response};
 use pd_app::AppState;
 use pd_front::{Api, Endpoint, Policy, Rejection, RequestContext, Responder};
 use pd_kv::state::Phase;
-use pd_limits::{MESSAGE_BYTES_MAX, REPORT_BYTES_MAX};
+use pd_limits::{LIST_MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX};
 use tonic::Status;
 
 use self::call::{Call, Services};
@@ -141,8 +141,11 @@ async fn dispatch(
     } else if let Some(leader) = forwarder.target(rpc.policy.responder, request.headers()).await? {
         return Box::pin(forwarder.forward(rpc, call, request, leader)).await;
     }
-    let has_report = matches!(rpc.special, Some(Special::RecoveryReport)) && call.leader().is_recovering();
-    let bytes_max = if has_report { REPORT_BYTES_MAX } else { MESSAGE_BYTES_MAX };
+    let bytes_max = match rpc.special {
+        Some(Special::RangeLookup) => LIST_MESSAGE_BYTES_MAX,
+        Some(Special::RecoveryReport) if call.leader().is_recovering() => LIST_MESSAGE_BYTES_MAX,
+        _ => MESSAGE_BYTES_MAX,
+    };
     let received = Arc::clone(&counts.received);
     let request =
         request.map(|body| RequestBody::new(body, RequestContext::clone(call), bytes_max, received));

@@ -65,7 +65,7 @@ impl RequestBody {
                 max >> 20
             ))
         };
-        // The report of a store can be larger than the whole limit of its connection.
+        // A list of replicas or ranges can be larger than the whole limit of its connection.
         let permits = pd_limits::permits(counted.min(pd_limits::MESSAGE_BYTES_MAX));
         let of_connection =
             Arc::clone(&ConnectionState::of(&self.context).incomplete).try_acquire_many_owned(permits);

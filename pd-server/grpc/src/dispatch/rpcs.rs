@@ -44,6 +44,8 @@ type Handler =
 pub enum Special {
     /// The call also counts in `pd_server_region_request_cnt`, which Grafana dashboards read.
     RegionLookup,
+    /// The same, but the request lists the key ranges of a whole statement, so it may exceed the usual size.
+    RangeLookup,
     /// A follower forwards the call over a shared connection if this function accepts the encoded request.
     SmallWrite(fn(Bytes) -> bool),
     /// The leader hashes a password for the call.
@@ -124,6 +126,7 @@ mod tests {
             let Policy { need, need_without_roles, responder, audit, cost } = rpc.policy;
             let special = match rpc.special {
                 Some(Special::RegionLookup) => "RegionLookup",
+                Some(Special::RangeLookup) => "RangeLookup",
                 Some(Special::SmallWrite(_)) => "SmallWrite",
                 Some(Special::Login) => "Login",
                 Some(Special::RecoveryReport) => "RecoveryReport",

@@ -10,8 +10,10 @@ use pd_cluster::{Cluster, LeaderSession};
 use pd_front::{Policy, ResponseGuards};
 use pd_kv::redaction;
 use pd_limits::QUERIES_PER_REQUEST;
-use prost::Message;
-use proto::methods::pd as method;
+use prost::encoding::{DecodeContext, decode_key};
+use prost::{DecodeError, Message};
+use proto::codec::Received;
+use proto::methods::{Method, pd as method};
 use proto::pdpb::ErrorType;
 use proto::{RequestWithHeader, metapb, pdpb as wire};
 use scheduler::model::PeerId;
@@ -22,7 +24,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::conversions::{epoch_to_wire, peer_to_wire, region_to_wire};
 use super::encoded::{Encoded, RegionEncoder};
 use super::regions::{
-    REGION_BYTES, REGIONS_PER_TURN, RegionSource, check_length, limit, look_up, pause, response_bytes,
+    REGION_BYTES, REGIONS_PER_TURN, RegionSource, ScanPermit, limit, look_up, pause, response_bytes,
 };
 use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError, PdResult};
@@ -30,8 +32,9 @@ use crate::dispatch::response_memory::guarded_stream;
 use crate::dispatch::rpcs::{RpcResult, Rpcs, Special};
 use crate::dispatch::words::{NamedLeader, Never, Normal, Read};
 
-/// Maximum number of ranges per call. Each costs at least one lookup.
-const RANGES_MAX: usize = 65_536;
+/// Maximum number of ranges per call. TiDB up to v8.5.2 sends all ranges of a statement, but its keys are so
+/// long that fewer than these fit into a message.
+const RANGES_MAX: usize = 3_000_000;
 /// Maximum number of keys and IDs per message of the stream. Each may add a Region to the response.
 const QUERIES_MAX: usize = 65_536;
 /// Number of lookups after which a message lets other calls of the thread run. There are few, because
@@ -41,7 +44,7 @@ const LOOKUPS_IN_A_ROW: usize = 256;
 #[rustfmt::skip]
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.bidi_stream(method::QueryRegion, Policy::new(Read, NamedLeader, Never, Normal), query_region).with(Special::RegionLookup);
-    rpcs.unary(Encoded::method(&method::BatchScanRegions), Policy::new(Read, NamedLeader, Never, Normal), batch_scan_regions).with(Special::RegionLookup);
+    rpcs.unary(Method::new(method::BatchScanRegions.path), Policy::new(Read, NamedLeader, Never, Normal), batch_scan_regions).with(Special::RangeLookup);
 }
 
 /// Responds to each message with the Regions that it asks for, in the order of the messages, until the client
@@ -239,11 +242,30 @@ pub fn buckets(session: &LeaderSession, region: RegionId, wanted: bool) -> Optio
     Some(kept.as_ref().clone())
 }
 
+/// A request that is decoded only up to the first range beyond the limit, because an empty range takes 2 bytes
+/// in the message and 64 in memory.
+struct BoundedScan(wire::BatchScanRegionsRequest);
+
+impl Received for BoundedScan {
+    fn from_bytes(mut bytes: Bytes) -> Result<Self, DecodeError> {
+        let mut request = wire::BatchScanRegionsRequest::default();
+        while !bytes.is_empty() && request.ranges.len() <= RANGES_MAX {
+            let (tag, wire_type) = decode_key(&mut bytes)?;
+            request.merge_field(tag, wire_type, &mut bytes, DecodeContext::default())?;
+        }
+        Ok(Self(request))
+    }
+}
+
 async fn batch_scan_regions(
     call: Call,
-    request: Request<wire::BatchScanRegionsRequest>,
+    request: Request<BoundedScan>,
 ) -> RpcResult<Encoded<wire::BatchScanRegionsResponse>> {
-    look_up(&call, response_bytes(request.get_ref().limit), request, scan_ranges).await
+    let request = request.map(|BoundedScan(request)| request);
+    let (bytes, mut permit) = (response_bytes(request.get_ref().limit), ScanPermit::new(&call));
+    let response = look_up(&call, bytes, request, |known, request| scan_ranges(known, request, &mut permit));
+    let response = response.await?;
+    Ok(permit.attach_to(response))
 }
 
 /// Returns the Regions of several ranges, which must be sorted and must not overlap. A Region that covers
@@ -251,6 +273,7 @@ async fn batch_scan_regions(
 async fn scan_ranges(
     known: RegionSource,
     request: wire::BatchScanRegionsRequest,
+    permit: &mut ScanPermit<'_>,
 ) -> PdResult<Encoded<wire::BatchScanRegionsResponse>> {
     check_ranges(&request.ranges)?;
     if let Some(first) = known.routes().unreported() {
@@ -283,6 +306,7 @@ async fn scan_ranges(
             let text = format!("no region is known at key {}", redaction::key(&hole));
             return Err(PdError::Header(kind, text));
         }
+        permit.take_for(count + found.len()).await?;
         regions.reserve(found.len() * REGION_BYTES);
         let mut added = None;
         for region in found.iter() {
@@ -300,16 +324,12 @@ async fn scan_ranges(
         last = added.map(|region| (region.id(), region.end_key())).or(last);
         pause(&mut scans, LOOKUPS_IN_A_ROW).await;
     }
-    check_length(count)?;
     Ok(Encoded::of_parts([regions]))
 }
 
 fn check_ranges(ranges: &[wire::KeyRange]) -> PdResult<()> {
     if ranges.len() > RANGES_MAX {
-        return Err(PdError::unknown(format!(
-            "{} key ranges, at most {RANGES_MAX} in one call",
-            ranges.len()
-        )));
+        return Err(PdError::unknown(format!("the call exceeds the limit of {RANGES_MAX} key ranges")));
     }
     let mut end: Option<&Bytes> = None;
     for range in ranges {
@@ -346,7 +366,7 @@ fn hole(found: impl Iterator<Item = KeyRange>, range: &wire::KeyRange, complete:
 mod tests {
     use proto::pdpb::{KeyRange, QueryRegionRequest};
 
-    use super::{QUERIES_MAX, check_query, check_ranges};
+    use super::{BoundedScan, QUERIES_MAX, RANGES_MAX, Received, check_query, check_ranges};
 
     fn range(start: &str, end: &str) -> KeyRange {
         KeyRange { start_key: start.to_owned().into(), end_key: end.to_owned().into() }
@@ -367,6 +387,15 @@ mod tests {
             |request| QueryRegionRequest { keys: vec!["k".into()], prev_keys: vec!["k".into()], ..request };
         assert!(check_query(&with_keys(ids(QUERIES_MAX - 2))).is_ok());
         assert!(check_query(&with_keys(ids(QUERIES_MAX - 1))).is_err());
+    }
+
+    #[test]
+    fn a_message_of_empty_ranges_is_decoded_only_up_to_the_limit() {
+        const EMPTY_RANGE: [u8; 2] = [3 << 3 | 2, 0];
+        let request = BoundedScan::from_bytes(EMPTY_RANGE.repeat(2 * RANGES_MAX).into()).unwrap().0;
+        assert_eq!(request.ranges.len(), RANGES_MAX + 1);
+        let rejected = check_ranges(&request.ranges);
+        assert!(matches!(rejected, Err(super::PdError::Header(_, text)) if text.contains("limit")));
     }
 
     #[test]

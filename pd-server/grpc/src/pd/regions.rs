@@ -5,12 +5,14 @@ use std::future::ready;
 use std::sync::Arc;
 
 use pd_cluster::{Cluster, LeaderSession, Routes, WrongCluster};
-use pd_front::Policy;
+use pd_front::{Policy, ResponseGuards};
+use pd_limits::Permit;
 use prost::Message;
 use proto::methods::pd as method;
 use proto::{RequestWithHeader, ResponseWithHeader, metapb, pdpb as wire};
 use scheduler::{RegionId, RegionView};
-use tonic::Request;
+use tokio::time::timeout;
+use tonic::{Request, Response, Status};
 
 use super::conversions::region_to_wire;
 use super::encoded::{Encoded, RegionEncoder};
@@ -21,8 +23,8 @@ use crate::dispatch::response_memory::holding;
 use crate::dispatch::rpcs::{RpcResult, Rpcs, Special};
 use crate::dispatch::words::{NamedLeader, Never, Normal, Read};
 
-/// Maximum number of Regions in the response to a scan, which is about 20 MiB.
-const SCAN_MAX: usize = 100_000;
+/// A scan of more Regions, which take about 20 MiB, needs the permit for huge responses.
+const USUAL_SCAN_MAX: usize = 100_000;
 /// Estimated size in bytes of a Region in a response, with keys of usual length and three peers.
 pub const REGION_BYTES: usize = 200;
 /// Metadata of a lookup that a follower may serve.
@@ -172,13 +174,17 @@ async fn scan_regions(
     call: Call,
     request: Request<wire::ScanRegionsRequest>,
 ) -> RpcResult<Encoded<wire::ScanRegionsResponse>> {
-    look_up(&call, response_bytes(request.get_ref().limit), request, scan_range).await
+    let (bytes, mut permit) = (response_bytes(request.get_ref().limit), ScanPermit::new(&call));
+    let response = look_up(&call, bytes, request, |known, request| scan_range(known, request, &mut permit));
+    let response = response.await?;
+    Ok(permit.attach_to(response))
 }
 
 /// The Regions in key order, from the one that contains the start key. A reversed range has no Regions.
 async fn scan_range(
     known: RegionSource,
     request: wire::ScanRegionsRequest,
+    permit: &mut ScanPermit<'_>,
 ) -> PdResult<Encoded<wire::ScanRegionsResponse>> {
     if !request.end_key.is_empty() && request.start_key >= request.end_key {
         return Ok(Encoded::default());
@@ -193,7 +199,7 @@ async fn scan_range(
     }
     let found =
         known.routes().reported().scan_refs(&request.start_key, &request.end_key, limit(request.limit));
-    check_length(found.len())?;
+    permit.take_for(found.len()).await?;
     let with_room = |bytes: usize| Vec::with_capacity(found.len() * bytes);
     let (mut region_metas, mut leaders, mut regions) =
         (with_room(REGION_BYTES), Vec::new(), with_room(REGION_BYTES));
@@ -216,40 +222,47 @@ pub async fn pause(steps: &mut usize, per_turn: usize) {
     }
 }
 
-/// Maximum number of Regions that a scan reads, for the limit in the request. It can be one more than a
-/// response holds, so that [`check_length`] notices a range that is too large.
+/// Maximum number of Regions that a scan returns. TiDB and BR scan whole tables without a limit, and assume
+/// that the response is complete.
 pub fn limit(asked: i32) -> usize {
-    usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX).min(SCAN_MAX + 1)
-}
-
-/// Rejects a scan that has found too many Regions. TiDB and BR scan without a limit and assume that the
-/// response is complete, so they would silently miss the rest of a truncated one.
-pub fn check_length(found: usize) -> PdResult<()> {
-    if found > SCAN_MAX {
-        return Err(PdError::unknown(format!(
-            "the scan exceeds the limit of {SCAN_MAX} Regions per response: set a limit of at most {SCAN_MAX}, and \
-             continue from the last end key"
-        )));
-    }
-    Ok(())
+    usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(i32::MAX as usize)
 }
 
 /// Estimated size in bytes of the response to a scan that finds as many Regions as requested.
 pub fn response_bytes(asked: i32) -> usize {
-    limit(asked) * REGION_BYTES
+    limit(asked).min(USUAL_SCAN_MAX) * REGION_BYTES
 }
 
-#[cfg(test)]
-mod tests {
-    use super::{SCAN_MAX, check_length, limit};
+/// Makes scans with huge responses take turns, so that their memory does not add up.
+pub struct ScanPermit<'a> {
+    call: &'a Call,
+    permit: Option<Permit>,
+}
 
-    #[test]
-    fn a_scan_is_rejected_instead_of_truncated_below_the_limit_of_the_client() {
-        let is_served = |asked: i32, in_range: usize| check_length(in_range.min(limit(asked))).is_ok();
-        for asked in [-1, 0, 100_001, i32::MAX] {
-            assert!(is_served(asked, SCAN_MAX), "{asked}");
-            assert!(!is_served(asked, SCAN_MAX + 1), "{asked}");
+impl<'a> ScanPermit<'a> {
+    pub fn new(call: &'a Call) -> Self {
+        Self { call, permit: None }
+    }
+
+    /// Waits until the response may grow to this many Regions.
+    pub async fn take_for(&mut self, regions: usize) -> PdResult<()> {
+        if regions > USUAL_SCAN_MAX && self.permit.is_none() {
+            let taken = timeout(pd_limits::MEMORY_WITHIN, self.call.limits().huge_responses.take(1)).await;
+            self.permit = Some(taken.map_err(|_| {
+                PdError::Status(Status::resource_exhausted(format!(
+                    "another huge response is still being sent: try again, or set a limit of at most \
+                     {USUAL_SCAN_MAX} Regions"
+                )))
+            })?);
         }
-        assert!(is_served(100_000, 2 * SCAN_MAX));
+        Ok(())
+    }
+
+    /// A huge response keeps the permit until the client has read it, in place of the usual memory.
+    pub fn attach_to<A>(self, mut response: Response<A>) -> Response<A> {
+        if let Some(permit) = self.permit {
+            response.extensions_mut().insert(ResponseGuards::from(permit));
+        }
+        response
     }
 }

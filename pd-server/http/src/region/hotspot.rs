@@ -127,14 +127,28 @@ async fn history(
     let filter: HistoryFilter =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let days = replicated_config.now().schedule.hot_regions_reserved_days;
-    let permit = context.limits().long_reads.take(1).await;
+    // The read goes on if the client gives up, and keeps its permit.
+    let permit = context.limits().huge_responses.take(1).await;
     let read = move || {
-        // The read goes on if the client gives up, and keeps its permit.
-        let _permit = permit;
-        history.read(&filter, days)
+        let found = Some(history.read(&filter, days)).filter(|found| !found.is_empty());
+        (json::ok(&HotHistoryView { history_hot_region: found }), permit)
     };
-    let found = tokio::task::spawn_blocking(read).await.map_err(json::failed)?.map_err(json::bad_request)?;
-    Ok(json::ok(&HotHistoryView { history_hot_region: Some(found).filter(|found| !found.is_empty()) }))
+    let (response, _permit) = tokio::task::spawn_blocking(read).await.map_err(json::failed)?;
+    let (head, body) = response.into_parts();
+    let text = axum::body::to_bytes(body, usize::MAX).await.map_err(json::failed)?;
+    Ok(http::Response::from_parts(head, Bytes::from_owner(UnreadHistory { text, _permit }).into()))
+}
+
+/// Keeps the permit until the last byte of the response has been sent.
+struct UnreadHistory {
+    text: Bytes,
+    _permit: pd_limits::Permit,
+}
+
+impl AsRef<[u8]> for UnreadHistory {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
 }
 
 impl StoreHotRegions {

@@ -10,7 +10,6 @@ use scheduler::RegionId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::region_rank;
 use crate::HttpResult;
 use crate::codec::{json, json_body, query};
 use crate::routing::{Route, Session, not_leader};
@@ -61,14 +60,11 @@ impl Selection<'_> {
         let (Ok(start), Ok(end)) = (hex::decode(start), hex::decode(end)) else {
             return Err("start_key and end_key must be in hex format".to_owned());
         };
-        let found = cluster.regions().scan(&start, &end, region_rank::LIMIT_MAX + 1);
-        if found.len() > region_rank::LIMIT_MAX {
-            return Err(format!("the range has more than {} regions, split it", region_rank::LIMIT_MAX));
-        }
+        let found = cluster.regions().reported().scan_refs(&start, &end, i32::MAX as usize);
         if found.is_empty() {
             return Err("there is no region between start_key and end_key".to_owned());
         }
-        Ok(found.iter().map(|region| region.meta.id).collect())
+        Ok(found.iter().map(|region| region.id()).collect())
     }
 }
 

@@ -11,7 +11,8 @@ use super::{KEYSPACE_ID_MAX, Keyspace, KeyspaceError, KeyspaceState, broken, by_
 
 /// Limit for all settings of a keyspace together. A response with all keyspaces contains them.
 const CONFIG_BYTES_MAX: usize = 2 << 10;
-const NAME_BYTES_MAX: usize = 20;
+/// tikv/pd v8.5 accepts names of any length, such as UUIDs, although v9 allows only 20 bytes.
+const NAME_BYTES_MAX: usize = 256;
 /// Number of attempts to write while others change the same records.
 const TRIES_MAX: usize = 16;
 
@@ -188,7 +189,7 @@ fn check_name(name: &str) -> Result<(), KeyspaceError> {
         return Ok(());
     }
     // Enough to recognise the name.
-    Err(KeyspaceError::BadName(name.chars().take(2 * NAME_BYTES_MAX).collect()))
+    Err(KeyspaceError::BadName(name.chars().take(40).collect()))
 }
 
 fn check_config(config: &BTreeMap<String, String>) -> Result<(), KeyspaceError> {
@@ -205,12 +206,12 @@ mod tests {
 
     #[test]
     fn names_are_those_of_tikv_pd() {
-        for good in ["ks1", "a-b_C", "x", &"x".repeat(20)] {
+        for good in ["ks1", "a-b_C", "x", &"x".repeat(256)] {
             assert_eq!(check_name(good), Ok(()), "{good}");
         }
-        for bad in ["", "bad name!", "é", "a/b", &"x".repeat(21)] {
+        for bad in ["", "bad name!", "é", "a/b"] {
             assert_eq!(check_name(bad), Err(KeyspaceError::BadName(bad.into())), "{bad}");
         }
-        assert!(check_name(&"x".repeat(1 << 20)).unwrap_err().to_string().len() < 200);
+        assert!(check_name(&"x".repeat(257)).unwrap_err().to_string().len() < 200);
     }
 }

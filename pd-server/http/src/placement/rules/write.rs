@@ -220,8 +220,9 @@ pub async fn reset_group(change: RuleChange, Path(id): Path<String>) -> HttpResu
 
 /// Replaces the groups in the body. Without `partial`, all other groups are deleted.
 pub async fn set_bundles(change: RuleChange, query: Query, body: Bytes) -> HttpResult {
-    // A value that is not understood must not delete all other rules.
-    let is_partial = query.flag("partial").map_err(json::bad_request)?;
+    // The Go client can send `partial=false`, with which tikv/pd keeps the other groups too. A program that
+    // does so must not start to delete TiDB's rules after a switch.
+    let is_partial = query.has("partial");
     let bundles: Vec<Bundle> = json_body::parse(&body).map_err(json::bad_body)?;
     let edit = move |set: &mut RuleSet| set.set_bundles(&bundles, is_partial);
     change.make("Update rules and groups successfully.", edit).await

@@ -48,7 +48,9 @@ const STORE_LIMITS: &[Case] = &[
 ];
 
 const REGIONS: &[Case] = &[
-    ("GET region/id/0", "", 400, "invalid region id"),
+    // TiDB fails a query of its system tables if an unknown Region is an error.
+    ("GET region/id/0", "", 200, r#""id":0"#),
+    ("GET region/id/99", "", 200, r#""id":0"#),
     ("GET regions/keyspace/id/0?limit=0", "", 200, r#""id":13"#),
     ("GET regions/keyspace/id/0?limit=-1", "", 200, r#""count":1,"#),
     ("POST regions/accelerate-schedule?limit=x", r#"{"start_key": "", "end_key": ""}"#, 400, "Atoi"),

@@ -40,7 +40,9 @@ async fn a_store_is_taken_out_taken_back_labelled_and_forgotten() -> Result<()> 
     expect("GET", store("6"), "", 200, "\"state_name\": \"Up\"").await?;
     expect("POST", store("6/state?state=up"), "", 200, "state is updated").await?;
     expect("POST", store("6/state?state=down"), "", 400, "invalid state down").await?;
-    for word in ["false", "0", "no"] {
+    expect("DELETE", store("6?force=false"), "", 200, "set as Offline").await?;
+    expect("POST", store("6/state?state=Up"), "", 200, "state is updated").await?;
+    for word in ["no", "2"] {
         expect("DELETE", store(&format!("6?force={word}")), "", 400, "is not valid").await?;
         expect("POST", store(&format!("6/label?force={word}")), "{}", 400, "is not valid").await?;
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::Method;
+use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -34,6 +34,8 @@ pub struct ApiRequest {
     pub columns: Option<&'static Columns>,
     /// A jq filter for the response.
     pub jq: Option<String>,
+    /// How the error names the requested Region. The server returns an empty Region if it knows none.
+    pub region: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +69,7 @@ impl ApiRequest {
             show: Show::Body,
             columns: None,
             jq: None,
+            region: None,
         }
     }
 
@@ -120,7 +123,13 @@ impl ApiRequest {
         let slow = self.timeout.map(|timeout| session.http.with_timeout(timeout));
         let http = slow.as_ref().unwrap_or(&session.http);
         let sent = http.send(&self.method, &self.path, self.body.as_ref(), self.own).await;
-        let reply = sent.map_err(|failure| failure.after(&self.failed))?;
+        let mut reply = sent.map_err(|failure| failure.after(&self.failed))?;
+        if let Some(region) = &self.region
+            && serde_json::from_str::<Value>(&reply.body).is_ok_and(|found| found["id"] == 0)
+        {
+            reply.status = StatusCode::NOT_FOUND;
+            reply.body = format!("\"[PD:region:ErrRegionNotFound]region {region} not found\"\n");
+        }
         if !reply.status.is_success() {
             return Err(self.refusal(&reply));
         }

@@ -27,14 +27,13 @@ impl Query {
         self.get(name).is_some()
     }
 
-    /// True for `?name`, `?name=1` and `?name=true`, in any case. Any other value is an error, because it
-    /// might mean the opposite.
+    /// A boolean, which is true without a value and false if it is missing. An unknown word is an error,
+    /// because it might mean either.
     pub fn flag(&self, name: &str) -> Result<bool, String> {
-        let given = self.text(name);
-        match self.get(name) {
-            None => Ok(false),
-            Some(_) if given.is_empty() || input::boolean(&given) == Some(true) => Ok(true),
-            Some(_) => Err(format!("{name}={given} is not valid: use {name}=true, or omit the parameter")),
+        match self.text(name) {
+            given if given.is_empty() => Ok(self.has(name)),
+            given => input::boolean(&given)
+                .ok_or_else(|| format!("{name}={given} is not valid: use true or false")),
         }
     }
 
@@ -155,11 +154,10 @@ mod tests {
         assert_eq!(query.key("key").unwrap(), b"t\0\xfd x");
         assert!(query.has("count") && !query.has("end") && !query.has("nope"));
         assert_eq!(query.all("state").collect::<Vec<_>>(), [b"1", b"2"]);
-        let flags = Query::parse("a&b=1&c=true&d=false&e=0");
-        assert_eq!(["a", "b", "c", "x"].map(|name| flags.flag(name).unwrap()), [true, true, true, false]);
-        let reported = "d=false is not valid: use d=true, or omit the parameter";
-        assert_eq!(flags.flag("d").unwrap_err(), reported);
-        assert!(flags.flag("e").is_err());
+        let flags = Query::parse("a&b=1&c=true&d=false&e=0&f=no");
+        assert_eq!(["a", "b", "c"].map(|name| flags.flag(name).unwrap()), [true; 3]);
+        assert_eq!(["d", "e", "x"].map(|name| flags.flag(name).unwrap()), [false; 3]);
+        assert_eq!(flags.flag("f").unwrap_err(), "f=no is not valid: use true or false");
         assert_eq!(decode("a%4").unwrap_err(), "invalid URL escape \"%4\"");
         let hex = Query::parse("key=74fD&format=hex&bad=7");
         assert_eq!(hex.key("key").unwrap(), b"t\xfd");

@@ -7,7 +7,6 @@ use http::{Response, StatusCode, Uri};
 use pd_cluster::{RegionFilter, RegionSearch};
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
-use pd_kv::redaction;
 use pd_records::keyspaces;
 use pd_records::keyspaces::{KeyMode, KeyspaceError, KeyspaceRef};
 use scheduler::{KeyRange, PeerRole, RangeFilter, RegionId, RegionView, StoreId};
@@ -35,11 +34,12 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
+/// An unknown Region is an empty one with the ID 0, as in tikv/pd v8.5. TiDB would fail a whole query of its
+/// system tables after any error.
 async fn by_id(session: Session, Path(id): Path<String>) -> HttpResult {
-    if query::id(&id) == Ok(0) {
-        return Err(json::bad_request("[PD:region:ErrRegionInvalidID]invalid region id 0"));
-    }
-    Ok(region_list::one(&find(&session, &id)?))
+    let id = query::id(&id).map_err(json::bad_request)?;
+    let cluster = session.bootstrapped()?;
+    Ok(region_list::one(&cluster.regions().get_by_id(RegionId(id)).unwrap_or_default()))
 }
 
 /// The Region with the ID from a path, or else the response that says why there is none.
@@ -53,20 +53,13 @@ pub fn find(session: &Session, id: &str) -> Result<RegionView, Response<Body>> {
     cluster.regions().get_by_id(RegionId(id)).ok_or_else(missing)
 }
 
-/// The Region that contains a key. The key is the last part of the path, and may contain any escaped bytes.
+/// Like [`by_id`] for a key, which is the last part of the path and may contain any escaped bytes.
 async fn by_key(session: Session, uri: Uri, query: Query) -> HttpResult {
     let last = uri.path().rsplit('/').next().unwrap_or_default();
     let key = query::decode(last).and_then(|given| query::read_key(&given, &query));
     let key = key.map_err(json::bad_request)?;
     let cluster = session.bootstrapped()?;
-    Ok(match cluster.regions().get(&key) {
-        Some(view) => region_list::one(&view),
-        None => {
-            let text =
-                format!("[PD:region:ErrRegionNotFound]region of key {} not found", redaction::key(&key));
-            json::error(StatusCode::NOT_FOUND, &text)
-        }
-    })
+    Ok(region_list::one(&cluster.regions().get(&key).unwrap_or_default()))
 }
 
 async fn all(session: Session) -> HttpResult {

@@ -13,6 +13,10 @@
 //! `async_wait` exists to *freeze* DR: it lists only the other stores as available, so that DR keeps the data
 //! of one moment instead of some later writes. That also stops DR's votes and repairs. If those are needed,
 //! or if writes must not pause because of a hold, `async` lists no stores and can follow `sync` directly.
+//!
+//! The state is the one that protects the most data, and is not itself a promise. In `sync_recover`, every new
+//! Region leader commits without DR until it has checked its Region, so a Region that can never be in both
+//! data centres must not keep the others there. What DR has is decided by [`DrOrder::leaves_dr_partial`].
 
 use std::collections::BTreeSet;
 
@@ -48,8 +52,18 @@ pub struct DrView {
     pub confirmed: BTreeSet<StoreId>,
     /// True once DR has been lost for so long that it may become synchronous again.
     pub may_recover: bool,
-    /// True if all Regions have reported in the current state that their data is in both data centres.
+    /// True if all Regions with voters in both data centres have reported in the current state that their
+    /// data is in both.
     pub is_recovered: bool,
+}
+
+impl DrView {
+    /// TiKV reports a Region as caught up while it lacks a few entries, even if their store has died since.
+    /// And a store that still follows an earlier state could become a leader. The stores' confirmations show
+    /// that neither is the case.
+    fn has_caught_up(&self) -> bool {
+        self.is_recovered && self.census.unproven == 0 && self.census.voting.is_subset(&self.confirmed)
+    }
 }
 
 impl DrState {
@@ -87,22 +101,29 @@ impl DrOrder {
             census.held == 0 && census.needing_dr == 0 && (census.silent > 0 || !view.may_recover);
         let is_known =
             self.available == census.primary && (&census.primary & &census.voting).is_subset(&view.confirmed);
-        // TiKV reports a Region as caught up while it lacks a few entries, even if their store has died
-        // since. And a store that still follows `async` could become a leader. Confirmations show that
-        // neither is the case.
-        let is_recovered =
-            view.is_recovered && census.in_one_site == 0 && census.voting.is_subset(&view.confirmed);
 
         match self.state {
-            Sync if census.in_one_site > 0 => DrOrder::open(SyncRecover),
             Sync if must_leave && may_freeze => frozen(AsyncWait),
             AsyncWait if may_freeze && !is_whole => frozen(if is_known { Async } else { AsyncWait }),
             Sync | AsyncWait | SyncRecover if must_leave => DrOrder::open(Async),
             Sync | AsyncWait => DrOrder::open(Sync),
             Async if is_whole && view.may_recover => DrOrder::open(SyncRecover),
             Async if may_freeze && !self.available.is_empty() => frozen(Async),
-            SyncRecover if is_whole && is_recovered => DrOrder::open(Sync),
+            SyncRecover if view.has_caught_up() => DrOrder::open(Sync),
             Async | SyncRecover => DrOrder::open(self.state),
+        }
+    }
+
+    /// Whether DR may have only parts of transactions once `next` has followed this order. Regions without a
+    /// voter in DR are left out of this question.
+    #[must_use]
+    pub fn leaves_dr_partial(&self, next: &DrOrder, is_partial: bool, view: &DrView) -> bool {
+        match next.state {
+            // Until its store learns of `sync`, a new leader commits alone, so all must confirm `sync` too.
+            DrState::Sync => is_partial && !(self == next && view.has_caught_up()),
+            DrState::AsyncWait => is_partial,
+            DrState::Async => is_partial || next.available.is_empty(),
+            DrState::SyncRecover => true,
         }
     }
 }

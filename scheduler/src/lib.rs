@@ -95,8 +95,8 @@ pub use rules::{
 };
 pub use schedulers::MergeObstacle;
 pub use serving::{
-    Absence, BrokenLink, EndangeredRegion, Partition, Purpose, Serving, SiteCensus, Sites, StopVerdict,
-    StoreLoss,
+    Absence, BrokenLink, EndangeredRegion, NamedRegions, Partition, Purpose, Serving, SiteCensus, Sites,
+    StopVerdict, StoreLoss,
 };
 pub use survey::{
     By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, HeatBand, HeatMeasure,

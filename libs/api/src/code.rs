@@ -312,8 +312,8 @@ codes! {
         "Unless a tool is still restarting stores, run `pd-ctl scheduler config evict-leader-scheduler delete-store ID` for each store. `pd-ctl scheduler config evict-leader-scheduler` lists them.";
     DrOutOfSync, "DR_OUT_OF_SYNC", Attention, "The data centres are not in sync",
         "PD cannot promise that the secondary data centre of `dr-auto-sync` has all acknowledged writes if the primary is lost now.",
-        "Whenever the replication state is not `sync`, and in the middle of a swap of the roles.",
-        "Start the stores in the secondary data centre, check the network between the two, and end your holds. Delete a store that is lost for good. They then [synchronize automatically](two-data-centres.md).";
+        "Until the replication state is `sync` and all Regions have confirmed it, while a Region has no voter in DR or only there, and in the middle of a swap of the roles.",
+        "Start the stores in the secondary data centre, check the network between the two, and end your holds. Delete a store that is lost for good. They then [synchronize automatically](two-data-centres.md). If the check names Regions, see [tables in one site](two-data-centres.md#keep-a-table-in-one-site).";
     NotBootstrapped, "NOT_BOOTSTRAPPED", Attention, "The cluster is empty",
         "No store has bootstrapped this cluster yet.",
         "Immediately.",

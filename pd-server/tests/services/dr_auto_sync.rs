@@ -57,14 +57,74 @@ impl TwoDataCentres {
                     }
                 }
             }
-            let recovered = RegionReplicationStatus {
-                state: RegionReplicationState::IntegrityOverLabel.into(),
-                state_id: self.state_id,
-            };
-            self.heartbeats.send_with(&self.region, Some(recovered)).await;
+            self.report(&self.region, RegionReplicationState::IntegrityOverLabel).await;
             deadline.pause(&format!("{state:?} is not reached")).await;
         }
     }
+
+    async fn report(&self, region: &metapb::Region, state: RegionReplicationState) {
+        let status = RegionReplicationStatus { state: state.into(), state_id: self.state_id };
+        self.heartbeats.send_with(region, Some(status)).await;
+    }
+
+    /// The living stores confirm the last state until the status has this value.
+    async fn confirm_until(&mut self, server: &Server, living: &[u64], field: &str, value: Value) {
+        let deadline = Deadline::start();
+        while shown(server).await[field] != value {
+            for store in living {
+                self.heartbeat(*store).await;
+            }
+            self.report(&self.region, RegionReplicationState::IntegrityOverLabel).await;
+            deadline.pause(&format!("{field} is not {value}")).await;
+        }
+    }
+}
+
+async fn shown(server: &Server) -> Value {
+    let (_, text) = server.http("GET", "/pd/api/v1/replication_mode/status").await;
+    serde_json::from_str::<Value>(&text).unwrap()["dr-auto-sync"].take()
+}
+
+#[tokio::test]
+async fn sync_waits_for_a_region_that_falls_behind_again_but_not_for_one_outside_dr() {
+    use RegionReplicationState::{IntegrityOverLabel, SimpleMajority};
+
+    let server = Server::start();
+    let mut stores = TwoDataCentres::start(server.connect().await).await;
+    let part = |id, start, end, on: [u64; 3]| {
+        let peers = on.map(|store_id| metapb::Peer { id: id + store_id, store_id, ..Default::default() });
+        metapb::Region { peers: peers.into(), ..region(id, start, end, 3) }
+    };
+    let (first, local) = (part(20, "", "g", [1, 2, 3]), part(40, "g", "p", [1, 3, 9]));
+    let last = part(60, "p", "", [1, 2, 3]);
+    stores.region = first.clone();
+    let sites = json!({"label-key": "dc", "primary": "a", "dr": "b"});
+    let config = json!({"replication-mode": "dr-auto-sync", "dr-auto-sync": sites});
+    assert_eq!(server.http_json("POST", CONFIG, &config).await.0, 200);
+    stores.reach(&[1], DrAutoSyncState::SyncRecover).await;
+
+    stores.report(&local, SimpleMajority).await;
+    for (reports, synced) in [([IntegrityOverLabel, SimpleMajority], 2), ([SimpleMajority; 2], 1)] {
+        stores.report(&first, reports[0]).await;
+        stores.report(&last, reports[1]).await;
+        let deadline = Deadline::start();
+        while shown(&server).await["synced_regions"] != synced {
+            deadline.pause(&format!("{synced} Regions are not counted")).await;
+        }
+    }
+
+    stores.report(&first, IntegrityOverLabel).await;
+    stores.region = last;
+    stores.confirm_until(&server, &[1, 2, 3, 9], "state", json!("sync")).await;
+    assert_eq!(shown(&server).await["partial"], true, "a new leader may have committed alone until now");
+    stores.reach(&[1], DrAutoSyncState::Sync).await;
+    stores.report(&first, IntegrityOverLabel).await;
+    stores.confirm_until(&server, &[1, 2, 3, 9], "partial", Value::Null).await;
+    let status = shown(&server).await;
+    assert_eq!((&status["acid_consistent"], &status["regions_outside_dr"]), (&json!(false), &json!(1)));
+    let file = server.data_dir().join("DR_STATE");
+    let has_region = || std::fs::read_to_string(&file).is_ok_and(|it| it.contains(r#""first_regions":[40]"#));
+    until("the file names the Region", has_region).await;
 }
 
 #[tokio::test]
@@ -91,9 +151,12 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     stores.heartbeat(2).await;
     stores.reach(&[1, 3], DrAutoSyncState::Async).await;
     assert!(!stores.has_seen_sync);
+    assert_eq!(shown(&server).await["acid_consistent"], false, "DR is not frozen");
     stores.reach(&[1, 2, 3], DrAutoSyncState::Sync).await;
+    stores.confirm_until(&server, &[1, 2, 3], "acid_consistent", json!(true)).await;
 
     stores.reach(&[1, 3], DrAutoSyncState::Async).await;
+    assert_eq!(shown(&server).await["acid_consistent"], true, "DR is frozen");
     // TiKV sends Raft messages only to the available stores, so the empty store must be one of them.
     let deadline = Deadline::start();
     loop {
@@ -104,8 +167,8 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
         deadline.pause("the empty store does not become available").await;
     }
     let (_, text) = server.http("GET", "/pd/api/v1/replication_mode/status").await;
-    let shown: Value = serde_json::from_str(&text).unwrap();
-    assert_eq!((&shown["mode"], &shown["dr-auto-sync"]["state"]), (&json!("dr-auto-sync"), &json!("async")));
+    let whole: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!((&whole["mode"], &whole["dr-auto-sync"]["state"]), (&json!("dr-auto-sync"), &json!("async")));
     let ask = pdpb::AskSplitRequest { header: stores.pd.header(), region: Some(stores.region.clone()) };
     let refused = stores.pd.client.ask_split(ask).await.unwrap().into_inner().header.unwrap().error.unwrap();
     assert!(refused.message.contains("pause-region-split"), "{}", refused.message);

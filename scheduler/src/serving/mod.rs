@@ -19,7 +19,7 @@ pub use loss::StoreLoss;
 pub use needs::Purpose;
 pub(crate) use needs::{Needs, PeerSet, has_majority};
 pub use partition::{BrokenLink, Partition};
-pub use sites::{SiteCensus, Sites};
+pub use sites::{NamedRegions, SiteCensus, Sites};
 pub use stops::{EndangeredRegion, StopVerdict};
 
 use crate::cluster::{Cluster, REGIONS_REPORT_MS, Store};

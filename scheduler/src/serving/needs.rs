@@ -133,9 +133,9 @@ impl Needs {
         self.iter().all(|need| need.purpose != purpose || need.spare(working) >= 0)
     }
 
-    /// Whether each half has voters both inside and outside of `site`.
-    pub fn straddle(&self, site: PeerSet) -> bool {
-        self.halves.iter().all(|voters| !(*voters & site).is_empty() && !(*voters - site).is_empty())
+    /// Whether each half has a voter among these peers.
+    pub fn has_voter_in(&self, peers: PeerSet) -> bool {
+        self.halves.iter().all(|voters| !(*voters & peers).is_empty())
     }
 }
 

@@ -2,8 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Purpose, Replica, Replicas, Serving};
-use crate::model::{PeerRole, StoreHealth, StoreId};
+use smallvec::SmallVec;
+
+use super::needs::{Needs, PeerSet, is_copy};
+use super::{NAMED_MAX, Purpose, Replica, Replicas, Serving};
+use crate::index::RegionRef;
+use crate::model::{PeerRole, RegionId, StoreHealth, StoreId};
 
 /// The data centres, and what the stores have been told about them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,8 +42,12 @@ pub struct SiteCensus {
     pub silent: u64,
     /// Regions that need DR's running stores, for their quorum or for a repair.
     pub needing_dr: u64,
-    /// Regions without any voter in DR, or with all of them there.
-    pub in_one_site: u64,
+    /// Regions without a voter that keeps their data in DR.
+    pub outside_dr: NamedRegions,
+    /// Regions whose voters are all in DR.
+    pub only_in_dr: NamedRegions,
+    /// Key ranges without a known Region.
+    pub holes: u64,
     /// Regions that one more failed store could block.
     pub fragile: u64,
     /// The stores outside of DR that are not lost.
@@ -47,6 +55,20 @@ pub struct SiteCensus {
     /// The stores with voters that are not lost. Only these can lead, so no state waits for the others to
     /// confirm it.
     pub voting: BTreeSet<StoreId>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NamedRegions {
+    pub count: u64,
+    /// The first of them in key order.
+    pub first: Vec<RegionId>,
+}
+
+impl NamedRegions {
+    fn add(&mut self, region: RegionId) {
+        self.count += 1;
+        self.first.extend((self.first.len() < NAMED_MAX).then_some(region));
+    }
 }
 
 impl Sites {
@@ -70,7 +92,22 @@ impl Serving {
         let mut census = SiteCensus { primary, ..SiteCensus::default() };
         self.visit(None, |region| self.count(&region, sites, timeout_ms, can_repair, &mut census));
         let holes = self.reader.batches().map(|batch| batch.holes().count() as u64).sum::<u64>();
-        SiteCensus { unproven: census.unproven + holes, silent: census.silent + holes, ..census }
+        SiteCensus { unproven: census.unproven + holes, silent: census.silent + holes, holes, ..census }
+    }
+
+    /// Visits the Regions with voters both inside and outside of DR, in key order. The others have nothing to
+    /// catch up with, and TiKV never confirms those in a single data centre.
+    pub fn visit_in_both_sites(&self, mut visit: impl FnMut(&RegionRef<'_>)) {
+        let Some(sites) = &self.sites else { return };
+        for batch in self.reader.batches() {
+            for region in batch.entries().flatten() {
+                let needs = Needs::of(region.peers().collect::<SmallVec<[_; 6]>>().iter().copied());
+                let side = |is_dr| PeerSet::of(region.peers(), |it| sites.dr.contains(&it.store) == is_dr);
+                if needs.has_voter_in(side(true)) && needs.has_voter_in(side(false)) {
+                    visit(&region);
+                }
+            }
+        }
     }
 
     fn count(
@@ -99,7 +136,11 @@ impl Serving {
         census.unproven += u64::from(!spans((working & heard) - held));
         census.silent += u64::from(!spans(heard));
         census.needing_dr += u64::from(!has_quorum(kept - in_dr) || can_repair && !spans(voters - given_up));
-        census.in_one_site += u64::from(!needs.straddle(in_dr));
+        if !needs.has_voter_in(in_dr & region.that(|it| is_copy(it.peer))) {
+            census.outside_dr.add(region.id);
+        } else if !needs.has_voter_in(voters - in_dr) {
+            census.only_in_dr.add(region.id);
+        }
         census.fragile +=
             u64::from(needs.iter().any(|it| it.purpose == Purpose::TwoSites && it.spare(working) == 0));
         census.voting.extend((voters & running).pick(&region.all).map(|it| it.peer.store));

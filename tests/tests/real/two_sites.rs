@@ -2,11 +2,13 @@
 //! test prints the longest SQL pause of each drill.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use testkit::cluster::{binaries, http};
 use testkit::real::{ANY_CODE, STORE_AWAY, Scenario};
+use tokio::time::{sleep, timeout};
 
 /// The first two stores are in the east.
 const WEST: Range<usize> = 2..4;
@@ -51,6 +53,71 @@ async fn no_write_is_lost_when_either_data_centre_fails() -> Result<()> {
     eprintln!("the primary is lost: longest SQL pause {:.1?}", scenario.take_longest_pause()?);
     scenario.until("SQL", async || scenario.sql().run("ADMIN CHECK TABLE accounts").await).await?;
     scenario.finish().await
+}
+
+/// In `sync_recover`, a new leader would commit by majority until its next heartbeat.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs"]
+async fn a_table_in_the_primary_lets_no_other_table_commit_without_dr() -> Result<()> {
+    let mut options = Scenario::options(1, 3)?;
+    options.tikv_tomls =
+        vec!["server.labels.dc = 'east'", "server.labels.dc = 'east'", "server.labels.dc = 'west'"];
+    options.setup.pd_toml = "[schedule]\nleader-schedule-limit = 0\nmerge-schedule-limit = 0".into();
+    let mut scenario = Scenario::start_with(options).await?;
+    scenario.stop_load().await?;
+    scenario.expect(&[ANY_CODE]);
+    let (sql, stores) = (scenario.sql(), scenario.store_ids().await?);
+    place(&scenario, &[("east", 2), ("west", 1)]).await?;
+    for table in ["local", "shared"] {
+        sql.create_table(table, 10).await?;
+    }
+    for setting in ["label-key dc", "primary east", "dr west", "wait-store-timeout 10m", ""] {
+        scenario.pd.run(&format!("config set replication-mode dr-auto-sync {setting}")).await?;
+    }
+    reaches(&scenario, "sync").await?;
+
+    sql.run("CREATE PLACEMENT POLICY east CONSTRAINTS='[+dc=east]' FOLLOWERS=1").await?;
+    sql.run("ALTER TABLE local PLACEMENT POLICY=east").await?;
+    let has_left_dr = async || {
+        let region = scenario.pd.region(sql.regions_of("local").await?[0]).await?;
+        ensure!(!region.is_on(stores[2]), "{region:?}");
+        Ok(region.id)
+    };
+    let local = scenario.until("the table in the primary", has_left_dr).await?;
+    // If that changed the state, the stores would know after two heartbeats.
+    sleep(Duration::from_secs(12)).await;
+
+    sql.run("SPLIT TABLE shared BY (0), (5000)").await?;
+    write_waits_for_dr(&scenario, "a split").await?;
+    let regions = sql.regions_of("shared").await?;
+    for region in regions {
+        let leader = scenario.pd.region(region).await?.leader.store_id;
+        scenario.transfer_leader(region, stores[usize::from(leader == stores[0])]).await?;
+    }
+    write_waits_for_dr(&scenario, "a leader transfer").await?;
+
+    let status = state(&scenario).await?;
+    ensure!(status["state"] == "sync", "{status}");
+    if scenario.is_ours() {
+        ensure!(status["acid_consistent"] == false, "{status}");
+        let file = std::fs::read(scenario.group.member(0).data().join("DR_STATE"))?;
+        let saved: Value = serde_json::from_slice(&file)?;
+        ensure!(saved["outside_dr"]["first_regions"] == json!([local]), "{saved}");
+        eprintln!("{saved}\n{}", binaries::printed(&scenario.pd.output("status").await?));
+    }
+    scenario.finish().await
+}
+
+/// Pauses DR's store. Only the table in the primary may accept a write until it resumes.
+async fn write_waits_for_dr(scenario: &Scenario, after: &str) -> Result<()> {
+    let (sql, dr) = (scenario.sql(), &scenario.tikv[2].process);
+    dr.pause()?;
+    let mut write = tokio::spawn(sql.run("UPDATE shared SET a = a + 1 WHERE id = 1000"));
+    sql.run("UPDATE local SET a = a + 1 WHERE id = 1000").await?;
+    let early = timeout(Duration::from_secs(8), &mut write).await;
+    dr.resume()?;
+    ensure!(early.is_err(), "after {after}, a write has not waited for DR: {early:?}");
+    write.await?
 }
 
 async fn fail_and_return(scenario: &mut Scenario, stores: Range<usize>) -> Result<()> {

@@ -16,14 +16,14 @@ use pd_kv::state::{Compare, KvError, Op, Relation, Target, Txn, Writer};
 use pd_records::config::Settings;
 use pd_records::ids::Ids;
 use proto::metapb::StoreLabel;
-use scheduler::{DrOrder, DrState, DrView, RegionRef, Serving, SiteCensus, Sites, StoreId};
+use proto::replication_modepb::{RegionReplicationState, RegionReplicationStatus};
+use scheduler::{DrOrder, DrState, DrView, NamedRegions, RegionRef, Serving, SiteCensus, Sites, StoreId};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::Cluster;
 use crate::owner::requests::CallError;
-use crate::regions::scan::RegionScan;
 
 /// Pause between two decisions.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -43,8 +43,11 @@ pub struct DrStatus {
     pub available_stores: Vec<u64>,
     /// True if no Region may be split.
     pub pauses_splits: bool,
-    /// Number of Regions that have reported that their data is in both data centres. 0 except in
-    /// `sync_recover`.
+    /// DR may have only parts of transactions, even in the Regions that have a voter there.
+    pub is_partial: bool,
+    /// Number of Regions of which DR has no copy that votes.
+    pub regions_outside_dr: u64,
+    /// Number of Regions that need not catch up any more. 0 except in `sync_recover`.
     pub recovered_regions: usize,
     /// Number of all Regions. 0 except in `sync_recover`.
     pub all_regions: usize,
@@ -58,8 +61,8 @@ pub struct DrStatus {
     pub last_sync: Option<String>,
 }
 
-/// The state in the form of tikv/pd.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// The state in the form of tikv/pd, which ignores our fields from `last_sync` on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct StoredState {
     state: String,
@@ -74,6 +77,17 @@ struct StoredState {
     /// DR fails again before it has caught up.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_sync: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outside_dr: Option<StoredRegions>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredRegions {
+    count: u64,
+    first_regions: Vec<u64>,
 }
 
 /// The current DR Auto-Sync state on this leader, with its confirmations.
@@ -88,10 +102,19 @@ pub(crate) struct DrAutoSync {
 struct Confirmations {
     state_id: u64,
     stores: BTreeSet<StoreId>,
-    /// Regions whose data is in both data centres, with the version of their epoch.
-    regions: HashMap<u64, u64>,
-    /// `stores` has only those that have confirmed since all Regions did.
+    regions: HashMap<u64, RegionVerdict>,
+    /// All Regions before this key have confirmed at some time, and those that split from them need not.
+    /// Otherwise a cluster that keeps splitting would never finish.
+    passed: Bytes,
+    /// All Regions have confirmed at some time, and `stores` has only those that have confirmed since.
     is_renewed: bool,
+}
+
+/// What the newest leader of a Region has found.
+struct RegionVerdict {
+    term: u64,
+    version: u64,
+    is_in_both: bool,
 }
 
 /// Decides and writes the states of one leader term.
@@ -158,21 +181,44 @@ impl Cluster {
         }
     }
 
-    /// The leader of a Region reports that the Region's data is in both data centres.
-    pub fn confirm_dr_region(&self, region: u64, version: u64, state_id: u64) {
-        let is_awaited =
-            |status: &Arc<DrStatus>| status.state == DrState::SyncRecover && status.state_id == state_id;
-        if !self.dr_auto_sync.status.load().as_ref().is_some_and(is_awaited) {
-            return;
+    /// The leader of a Region reports whether the Region's data is in both data centres.
+    pub fn note_dr_region(&self, region: u64, term: u64, version: u64, report: &RegionReplicationStatus) {
+        if self.dr_auto_sync.status.load().as_ref().is_some_and(|it| awaits_regions(it.state, it.is_partial))
+        {
+            self.dr_auto_sync.confirmations.lock().note(region, term, version, report);
         }
-        let mut confirmations = self.dr_auto_sync.confirmations.lock();
-        if confirmations.state_id == state_id {
-            confirmations.regions.insert(region, version);
+    }
+}
+
+impl Confirmations {
+    fn note(&mut self, region: u64, term: u64, version: u64, report: &RegionReplicationStatus) {
+        let is_in_both = match report.state() {
+            _ if report.state_id != self.state_id => false,
+            RegionReplicationState::IntegrityOverLabel => true,
+            RegionReplicationState::SimpleMajority => false,
+            // Every new leader says this at first. Waiting for all of them could take for ever.
+            RegionReplicationState::Unknown => return,
+        };
+        if self.regions.get(&region).is_none_or(|known| known.term <= term) {
+            self.regions.insert(region, RegionVerdict { term, version, is_in_both });
+        }
+    }
+
+    fn has(&self, region: &RegionRef<'_>) -> bool {
+        match self.regions.get(&region.id().0) {
+            Some(verdict) if !verdict.is_in_both => false,
+            Some(verdict) if verdict.version == region.epoch().version => true,
+            _ => self.is_renewed || !region.end_key().is_empty() && region.end_key() <= self.passed,
         }
     }
 }
 
 impl DrStatus {
+    /// Whether DR has all data as it was at one moment, which may be in the past.
+    pub fn is_acid_consistent(&self) -> bool {
+        !self.is_partial && self.regions_outside_dr == 0
+    }
+
     /// The part of the Regions that have recovered, from 0 to 1. `None` except in `sync_recover`.
     pub fn recover_progress(&self) -> Option<f64> {
         (self.all_regions > 0).then(|| self.recovered_regions as f64 / self.all_regions as f64)
@@ -185,23 +231,36 @@ impl DrAutoSync {
         *self.confirmations.lock() = Confirmations { state_id, ..Confirmations::default() };
     }
 
-    /// A store may have died between its confirmation and those of its Regions, without their last entries.
-    /// This acts once per state, so that splits cannot put `sync` off for ever.
-    fn ask_stores_again(&self) {
+    /// Counts the Regions that have yet to confirm the current state.
+    fn count_awaited(&self, serving: &Serving, census: &SiteCensus) -> usize {
+        let (mut awaited, mut first) = (0, None);
+        serving.visit_in_both_sites(|region| {
+            if !self.confirmations.lock().has(region) {
+                awaited += 1;
+                first.get_or_insert_with(|| region.start_key());
+            }
+        });
         let mut confirmations = self.confirmations.lock();
-        if !std::mem::replace(&mut confirmations.is_renewed, true) {
-            confirmations.stores.clear();
+        match first {
+            _ if census.holes > 0 => {}
+            Some(key) => confirmations.passed = key.max(confirmations.passed.clone()),
+            None if confirmations.is_renewed => {}
+            // A store may have died between its confirmation and those of its Regions, without their last
+            // entries.
+            None => (confirmations.is_renewed, confirmations.stores) = (true, BTreeSet::new()),
         }
+        awaited
     }
 
     /// Whether this leader has all confirmations of a stored state. Stores repeat theirs with each heartbeat,
     /// but an idle Region sends its own only once, perhaps to an earlier leader.
-    fn has_confirmations(&self, state: DrState, state_id: u64, regions: usize) -> bool {
+    fn has_confirmations(&self, state: DrState, stored: &StoredState, regions: usize) -> bool {
+        let state_id = stored.state_id;
         let (known_id, confirmed) = {
             let confirmations = self.confirmations.lock();
             (confirmations.state_id, confirmations.regions.len())
         };
-        if state == DrState::SyncRecover {
+        if awaits_regions(state, stored.partial) {
             return known_id == state_id && confirmed <= 2 * regions + CONFIRMATIONS_SPARE;
         }
         if known_id != state_id {
@@ -214,9 +273,38 @@ impl DrAutoSync {
 impl StoredState {
     /// Reads a state. `None` if it is of a version that has other states.
     fn read(text: &[u8]) -> Option<(DrState, Self)> {
-        let stored: Self = serde_json::from_slice(text).ok()?;
+        let mut stored: Self = serde_json::from_slice(text).ok()?;
         let state = DrState::ALL.into_iter().find(|state| state.name() == stored.state)?;
+        // tikv/pd and version 1.1 do not write `partial`, and tikv/pd also freezes a DR that is behind.
+        let is_frozen = !stored.available_stores.is_empty() && stored.last_sync.is_some();
+        stored.partial |= state == DrState::SyncRecover || state == DrState::Async && !is_frozen;
         Some((state, stored))
+    }
+
+    fn order(&self, state: DrState) -> DrOrder {
+        DrOrder { state, available: self.available_stores.iter().copied().map(StoreId).collect() }
+    }
+
+    /// The record of a new order, which the stores will follow.
+    fn ordering(self, order: &DrOrder, state_id: u64, now: &str) -> Self {
+        Self {
+            state: order.state.name().to_owned(),
+            state_id,
+            async_start: (order.state == DrState::Async)
+                .then(|| self.async_start.unwrap_or_else(|| now.to_owned())),
+            recover_start: (order.state == DrState::SyncRecover).then(|| now.to_owned()),
+            available_stores: order.available.iter().map(|store| store.0).collect(),
+            ..self
+        }
+    }
+
+    /// Updates the list of Regions outside DR. It does not shrink while some Regions are unknown.
+    fn count_outside_dr(&mut self, census: &SiteCensus) {
+        let NamedRegions { count, first } = &census.outside_dr;
+        if census.holes == 0 || self.outside_dr.as_ref().is_none_or(|known| known.count < *count) {
+            let first_regions = first.iter().map(|region| region.0).collect();
+            self.outside_dr = (*count > 0).then_some(StoredRegions { count: *count, first_regions });
+        }
     }
 }
 
@@ -254,26 +342,20 @@ impl DrLeader {
         let _no_new_hold = self.cluster.holds.changing.lock().await;
         let (serving, began) = (self.cluster.serving().await?, Instant::now());
         let connected: BTreeSet<StoreId> = serving.working_stores().collect();
-        let view = self.view(serving, &settings, stored.as_ref()).await?;
+        let (view, awaited) = self.view(serving, &settings, stored.as_ref()).await?;
         let took = began.elapsed();
-        let next = match &stored {
-            Some((state, stored)) => {
-                let available = stored.available_stores.iter().copied().map(StoreId).collect();
-                let order = DrOrder { state: *state, available };
-                // Under a new ID, all Regions report again.
-                let is_counted = dr.has_confirmations(*state, stored.state_id, regions);
-                Some(order.next(&view)).filter(|next| *next != order || !is_counted)
-            }
-            None => Some(DrOrder::open(DrState::SyncRecover).next(&view)),
-        };
-        let current = match next {
-            Some(next) => self.change(next, &settings, text, stored).await?,
-            None => stored,
-        };
-        // Without a state, the configuration has changed meanwhile. The next decision uses the new one.
-        let Some((state, stored)) = current else { return Ok(took) };
+        let (state, next) = self.next(stored.clone(), &view, regions).await?;
+        // If the configuration has changed meanwhile, the next decision uses the new one.
+        if stored.is_none_or(|(_, stored)| stored != next) && !self.write(&next, &settings, text).await? {
+            return Ok(took);
+        }
+        let stored = next;
+        if dr.confirmations.lock().state_id != stored.state_id {
+            dr.begin(stored.state_id);
+            let (state_id, available) = (stored.state_id, &stored.available_stores);
+            info!(state = state.name(), state_id, ?available, "DR Auto-Sync has changed its state");
+        }
         let is_recovering = state == DrState::SyncRecover;
-        let confirmed = dr.confirmations.lock().regions.len().min(regions);
         let config = &settings.replication_mode.dr_auto_sync;
         let uninformed = &(&connected & &view.census.voting) - &self.confirmed_stores(stored.state_id);
         dr.status.store(Some(Arc::new(DrStatus {
@@ -281,11 +363,10 @@ impl DrLeader {
             state,
             state_id: stored.state_id,
             available_stores: stored.available_stores,
-            // A Region in one data centre can keep `sync_recover` from ever ending.
-            pauses_splits: config.pause_region_split.0
-                && state != DrState::Sync
-                && !(is_recovering && view.census.in_one_site > 0),
-            recovered_regions: if is_recovering { confirmed } else { 0 },
+            pauses_splits: config.pause_region_split.0 && state != DrState::Sync,
+            is_partial: stored.partial,
+            regions_outside_dr: stored.outside_dr.map_or(0, |it| it.count),
+            recovered_regions: awaited.filter(|_| is_recovering).map_or(0, |it| regions.saturating_sub(it)),
             all_regions: if is_recovering { regions } else { 0 },
             census: view.census,
             wait_store_timeout: config.wait_store_timeout.0,
@@ -296,31 +377,35 @@ impl DrLeader {
         Ok(took)
     }
 
+    /// Also returns the number of Regions that have yet to confirm the state, if it waits for them.
     async fn view(
         &self,
         serving: Serving,
         settings: &Settings,
         stored: Option<&(DrState, StoredState)>,
-    ) -> Result<DrView, CallError> {
+    ) -> Result<(DrView, Option<usize>), CallError> {
         let config = &settings.replication_mode.dr_auto_sync;
         let timeout_ms = u64::try_from(config.wait_store_timeout.0.as_millis()).unwrap_or(u64::MAX);
-        let census = tokio::task::spawn_blocking(move || serving.census(timeout_ms)).await;
-        let is_recovering = stored.is_some_and(|(state, _)| *state == DrState::SyncRecover);
-        let is_recovered = is_recovering && self.is_recovered().await;
-        if is_recovered {
-            self.cluster.dr_auto_sync.ask_stores_again();
-        }
+        let is_waiting = stored.is_some_and(|(state, stored)| awaits_regions(*state, stored.partial));
+        let cluster = Arc::clone(&self.cluster);
+        let counted = tokio::task::spawn_blocking(move || {
+            let census = serving.census(timeout_ms);
+            let awaited = is_waiting.then(|| cluster.dr_auto_sync.count_awaited(&serving, &census));
+            (census, awaited)
+        });
+        let (census, awaited) = counted.await.map_err(|_| CallError::Over)?;
 
         let stored = stored.map(|(_, stored)| stored);
         let async_start = stored.and_then(|stored| stored.async_start.as_deref());
         let async_start = async_start.and_then(|text| humantime::parse_rfc3339(text).ok());
         let async_for = async_start.map(|start| self.now().duration_since(start).unwrap_or_default());
-        Ok(DrView {
-            census: census.map_err(|_| CallError::Over)?,
+        let view = DrView {
+            census,
             confirmed: self.confirmed_stores(stored.map_or(0, |stored| stored.state_id)),
             may_recover: async_for.is_none_or(|passed| passed >= config.wait_recover_timeout.0),
-            is_recovered,
-        })
+            is_recovered: awaited == Some(0),
+        };
+        Ok((view, awaited))
     }
 
     fn confirmed_stores(&self, state_id: u64) -> BTreeSet<StoreId> {
@@ -328,53 +413,46 @@ impl DrLeader {
         if confirmations.state_id == state_id { confirmations.stores.clone() } else { BTreeSet::new() }
     }
 
-    /// Whether each key is in a Region whose present version has its data in both data centres.
-    async fn is_recovered(&self) -> bool {
-        let (regions, dr) = (self.cluster.regions().reported(), &self.cluster.dr_auto_sync);
-        if dr.confirmations.lock().regions.len() < regions.len() {
-            return false;
+    /// The record that follows. It keeps its ID if only the guarantee changes, which stores need not learn.
+    async fn next(
+        &self,
+        before: Option<(DrState, StoredState)>,
+        view: &DrView,
+        regions: usize,
+    ) -> Result<(DrState, StoredState), CallError> {
+        let dr = &self.cluster.dr_auto_sync;
+        let is_counted = before.as_ref().is_some_and(|(state, it)| dr.has_confirmations(*state, it, regions));
+        let (state, mut stored) =
+            before.unwrap_or((DrState::SyncRecover, StoredState { partial: true, ..StoredState::default() }));
+        let now = humantime::format_rfc3339_millis(self.now()).to_string();
+        let order = stored.order(state);
+        let next = order.next(view);
+
+        let has_all =
+            |state, is_partial: bool| matches!(state, DrState::Sync | DrState::AsyncWait) && !is_partial;
+        let had_all = has_all(state, stored.partial);
+        stored.partial = order.leaves_dr_partial(&next, stored.partial, view);
+        if has_all(next.state, stored.partial) {
+            stored.last_sync = None;
+        } else if had_all {
+            stored.last_sync = Some(now.clone());
         }
-        // The end of the Regions that were visited. `None` after the last one.
-        let mut end = Some(Bytes::new());
-        let visit = |region: &RegionRef<'_>| {
-            let version = dr.confirmations.lock().regions.get(&region.id().0).copied();
-            let is_next = end.as_ref().is_some_and(|end| *end == region.start_key());
-            let should_continue = is_next && version == Some(region.epoch().version);
-            if should_continue {
-                end = Some(region.end_key()).filter(|end| !end.is_empty());
-            }
-            should_continue
-        };
-        RegionScan::new(b"", b"").visit_remaining(regions, &self.cluster.region_passes, visit).await;
-        end.is_none()
+        stored.count_outside_dr(&view.census);
+        // Under a new ID, all Regions report again.
+        if next != order || !is_counted {
+            stored = stored.ordering(&next, self.ids.alloc(self.writer.term(), 1).await?, &now);
+        }
+        Ok((next.state, stored))
     }
 
-    /// Writes the next state. Returns `None` if the configuration or the state has changed since they were
-    /// read.
-    async fn change(
+    /// Returns false if the configuration or the record has changed since they were read.
+    async fn write(
         &self,
-        DrOrder { state, available }: DrOrder,
+        stored: &StoredState,
         settings: &Settings,
         text: Option<Bytes>,
-        before: Option<(DrState, StoredState)>,
-    ) -> Result<Option<(DrState, StoredState)>, CallError> {
-        let state_id = self.ids.alloc(self.writer.term(), 1).await?;
-        let now = humantime::format_rfc3339_millis(self.now()).to_string();
-        let last_sync = match &before {
-            Some((DrState::Sync | DrState::AsyncWait, _)) => (state == DrState::Async).then(|| now.clone()),
-            Some((_, before)) => before.last_sync.clone().filter(|_| state != DrState::Sync),
-            None => None,
-        };
-        let async_start = before.and_then(|(_, before)| before.async_start).unwrap_or_else(|| now.clone());
-        let stored = StoredState {
-            state: state.name().to_owned(),
-            state_id,
-            async_start: (state == DrState::Async).then_some(async_start),
-            recover_start: (state == DrState::SyncRecover).then_some(now),
-            available_stores: available.iter().map(|store| store.0).collect(),
-            last_sync,
-        };
-        let value = serde_json::to_vec(&stored)
+    ) -> Result<bool, CallError> {
+        let value = serde_json::to_vec(stored)
             .map_err(|error| KvError::Storage(format!("state of DR Auto-Sync: {error}")))?;
         let key = self.keys.dr_auto_sync();
         let same_config = Compare {
@@ -384,18 +462,17 @@ impl DrLeader {
         };
         let txn =
             Txn::of(vec![Op::put(key.clone(), value)]).when(same_config).when(Compare::unchanged(key, text));
-        if !self.writer.txn(txn).await?.succeeded {
-            return Ok(None);
-        }
-        self.cluster.dr_auto_sync.begin(state_id);
-        let available = &stored.available_stores;
-        info!(state = state.name(), state_id, ?available, "DR Auto-Sync has changed its state");
-        Ok(Some((state, stored)))
+        Ok(self.writer.txn(txn).await?.succeeded)
     }
 
     fn now(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_nanos(u64::try_from(self.cluster.now_ns()).unwrap_or(0))
     }
+}
+
+/// Whether the Regions' reports decide what comes next.
+fn awaits_regions(state: DrState, is_partial: bool) -> bool {
+    is_partial && matches!(state, DrState::Sync | DrState::SyncRecover)
 }
 
 /// The value of a label. Keys are the same in any letter case.

@@ -23,8 +23,7 @@ impl Cluster {
 
     /// DR's replicas can look healthy although they lack acknowledged writes.
     fn dr_lag(&self) -> Option<String> {
-        let status =
-            self.dr_status().filter(|it| matches!(it.state, DrState::Async | DrState::SyncRecover))?;
+        let status = self.dr_status().filter(|it| it.state == DrState::Async || it.is_partial)?;
         let writes = status.last_sync.as_ref().map(|time| format!("the writes since {time}"));
         Some(format!("; DR may lack {}", writes.as_deref().unwrap_or("acknowledged writes")))
     }

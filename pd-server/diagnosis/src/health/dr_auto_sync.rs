@@ -3,9 +3,12 @@
 use api::{Check, Code};
 use input::number_text::{count, duration};
 use pd_cluster::{DrStatus, store_names};
-use scheduler::DrState;
+use scheduler::{DrState, NamedRegions};
 
 use super::constructors::single;
+
+/// A summary names at most this many Regions of each kind.
+const NAMED_MAX: usize = 5;
 
 pub fn checks(status: &DrStatus, now_ms: u64) -> impl Iterator<Item = Check> {
     blocked(status, now_ms).into_iter().chain(out_of_sync(status))
@@ -51,20 +54,41 @@ fn blocked(status: &DrStatus, now_ms: u64) -> Option<Check> {
 }
 
 fn out_of_sync(status: &DrStatus) -> Option<Check> {
+    let one_sided = [
+        one_sided(&status.census.outside_dr, "has no voter in DR", "have no voter in DR"),
+        one_sided(&status.census.only_in_dr, "has voters only in DR", "have voters only in DR"),
+    ];
+    let one_sided = one_sided.into_iter().flatten().map(|it| (it, "pd-ctl config placement-rules show"));
+    let (reasons, next): (Vec<_>, Vec<_>) = lag(status).into_iter().chain(one_sided).unzip();
+    Some(single(Code::DrOutOfSync, reasons.join("; "), *next.first()?))
+}
+
+fn one_sided(regions: &NamedRegions, singular: &str, plural: &str) -> Option<String> {
+    let ids = Vec::from_iter(regions.first.iter().take(NAMED_MAX).map(|id| id.0.to_string())).join(", ");
+    let more = if regions.count > NAMED_MAX as u64 { ", ..." } else { "" };
+    match regions.count {
+        0 => None,
+        1 => Some(format!("region {ids} {singular}")),
+        number => Some(format!("{} {plural} ({ids}{more})", count(number, "region"))),
+    }
+}
+
+/// Why the Regions with voters in both data centres are not protected, and the command that shows more.
+fn lag(status: &DrStatus) -> Option<(String, &'static str)> {
     let census = &status.census;
-    let (summary, next) = match status.state {
-        _ if census.in_one_site > 0 => (
-            format!(
-                "the voters of {} are all inside DR or all outside it",
-                count(census.in_one_site, "region")
-            ),
-            "pd-ctl config placement-rules show",
-        ),
+    Some(match status.state {
         DrState::Sync if status.has_one_name => (
             "primary and dr name the same data centre; to finish a swap, set the other one too".to_owned(),
             "pd-ctl config show replication-mode",
         ),
+        DrState::Sync if status.is_partial => (
+            "writes need both data centres again, but not all regions have confirmed that yet".to_owned(),
+            "pd-ctl store",
+        ),
         DrState::Sync => return None,
+        DrState::AsyncWait if status.is_partial => {
+            ("DR is lost, and may not have caught up before".to_owned(), "pd-ctl store")
+        }
         DrState::AsyncWait => {
             ("DR is lost, but has all acknowledged writes so far".to_owned(), "pd-ctl store")
         }
@@ -82,6 +106,5 @@ fn out_of_sync(status: &DrStatus) -> Option<Check> {
             let (done, all) = (status.recovered_regions, count(status.all_regions as u64, "region"));
             (format!("the data centres are synchronizing: {done} of {all} are in both"), "pd-ctl store")
         }
-    };
-    Some(single(Code::DrOutOfSync, summary, next))
+    })
 }

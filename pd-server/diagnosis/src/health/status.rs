@@ -162,7 +162,7 @@ fn survives(cluster: &ClusterPart, member: &MemberPart) -> Option<String> {
     if *learning
         || cluster.has_hidden_absence
         || findings.iter().any(has_failed)
-        || dr.is_some_and(|it| it.state != DrState::Sync)
+        || dr.is_some_and(|it| it.state != DrState::Sync || it.is_partial)
     {
         return None;
     }

@@ -2,9 +2,7 @@
 
 use pd_cluster::{Cluster, LeaderSession};
 use proto::pdpb::RegionHeartbeatRequest;
-use proto::replication_modepb::{
-    DrAutoSync, DrAutoSyncState, RegionReplicationState, ReplicationMode, ReplicationStatus,
-};
+use proto::replication_modepb::{DrAutoSync, DrAutoSyncState, ReplicationMode, ReplicationStatus};
 use scheduler::DrState;
 
 /// The current mode with its state. While a leader does not know the state yet, it is left out, and stores
@@ -32,16 +30,13 @@ pub fn replication_status(cluster: &Cluster) -> Option<ReplicationStatus> {
     })
 }
 
-/// Notes that the data of a Region is in both data centres, if its heartbeat says so.
+/// Notes what the heartbeat of a Region says about its data in the two data centres.
 pub fn note_recovered(session: &LeaderSession, message: &RegionHeartbeatRequest) {
     let Some(status) = &message.replication_status else { return };
-    if status.state() != RegionReplicationState::IntegrityOverLabel {
-        return;
-    }
     if let Some(region) = &message.region
         && let Ok(cluster) = session.cluster()
     {
         let version = region.region_epoch.as_ref().map_or(0, |epoch| epoch.version);
-        cluster.confirm_dr_region(region.id, version, status.state_id);
+        cluster.note_dr_region(region.id, message.term, version, status);
     }
 }

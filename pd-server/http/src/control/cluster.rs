@@ -11,7 +11,7 @@ use pd_front::Need::{Nothing, Read};
 use pd_front::Responder::{Leader, Local};
 use pd_kv::{keys, wall_clock};
 use pd_records::config::{ReplicatedConfig, format_duration};
-use scheduler::{DrState, ProblemKinds};
+use scheduler::ProblemKinds;
 use serde::Serialize;
 
 use crate::HttpResult;
@@ -116,6 +116,11 @@ struct DrAutoSyncView {
     state_id: u64,
     /// True if the second data centre has a consistent state, which may be old.
     acid_consistent: bool,
+    /// This field and the next are the two reasons for which it may not have one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
+    #[serde(skip_serializing_if = "is_zero")]
+    regions_outside_dr: u64,
     #[serde(skip_serializing_if = "is_zero")]
     total_regions: u64,
     #[serde(skip_serializing_if = "is_zero")]
@@ -137,7 +142,9 @@ async fn replication_mode(session: Session) -> HttpResult {
         label_key: status.label_key.clone(),
         state: status.state.name(),
         state_id: status.state_id,
-        acid_consistent: status.state != DrState::SyncRecover,
+        acid_consistent: status.is_acid_consistent(),
+        partial: status.is_partial,
+        regions_outside_dr: status.regions_outside_dr,
         total_regions: status.all_regions as u64,
         synced_regions: status.recovered_regions as u64,
         recover_progress: status.recover_progress().filter(|part| *part > 0.0),

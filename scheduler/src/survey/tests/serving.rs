@@ -140,8 +140,15 @@ fn sync_ends_for_a_peer_that_stays_down_but_not_for_one_report() {
 }
 
 #[test]
-fn the_state_is_not_sync_while_a_region_has_no_voter_in_dr() {
-    for state in [DrState::Sync, DrState::SyncRecover] {
-        assert_eq!(Scene::new(4, 1).after(&DrOrder::open(state), &[4]).state, DrState::SyncRecover);
+fn regions_in_one_site_are_named_but_do_not_keep_the_stores_from_sync() {
+    let (scene, sync) = (Scene::new(4, 1), DrOrder::open(DrState::Sync));
+    for (dr, expected) in [(&[4][..], (1, 0, 0)), (&[1, 2, 3], (0, 1, 0)), (&[3], (0, 0, 1))] {
+        let (serving, mut awaited) = (scene.with_dr(&sync, dr), 0);
+        serving.visit_in_both_sites(|_| awaited += 1);
+        let census = serving.census(60_000);
+        assert_eq!((census.outside_dr.first.len(), census.only_in_dr.first.len(), awaited), expected);
+        for state in [DrState::Sync, DrState::SyncRecover] {
+            assert_eq!(scene.after(&DrOrder::open(state), dr), sync);
+        }
     }
 }

@@ -106,6 +106,8 @@ fn statuses() -> [Health; 16] {
             state_id: 7,
             available_stores: Vec::new(),
             pauses_splits: false,
+            is_partial: true,
+            regions_outside_dr: 0,
             recovered_regions: 3,
             all_regions: 8,
             census: scheduler::SiteCensus { waiting: 2, awaited: [StoreId(4)].into(), ..Default::default() },

@@ -222,13 +222,15 @@ impl ResourceGroups {
         .await
     }
 
+    /// Succeeds for a group that does not exist, because TiDB repeats the call when it retries `DROP RESOURCE
+    /// GROUP`, and could otherwise never finish that statement.
     pub async fn delete(&self, id: &GroupId) -> Result<(), GroupError> {
         if id.name == DEFAULT_GROUP {
             return Err(GroupError::Reserved);
         }
         let alone = self.alone().await;
         if self.groups.lock().get(id).is_none() {
-            return Err(GroupError::NotFound(id.name.clone()));
+            return Ok(());
         }
         let delete = vec![
             Op::delete(keys::resource_group_settings(id.keyspace(), &id.name)),

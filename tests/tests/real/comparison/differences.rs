@@ -8,7 +8,6 @@ use anyhow::{Result, bail, ensure};
 use super::examples::{self, Example};
 use super::server::Outcome;
 
-const FILE: &str = "comparison-differences.txt";
 /// The name of the variation that is the example itself.
 pub const UNCHANGED: &str = "unchanged";
 /// The report shows this many characters of a response or an effect.
@@ -19,8 +18,8 @@ pub struct Trial<'a> {
     pub example: &'a Example,
     pub variation: &'a str,
     pub outcomes: &'a [Outcome; 2],
-    /// The outcomes of the unchanged example.
-    pub usual: &'a [Outcome; 2],
+    /// The outcomes of the unchanged example. The steps of a sequence have none.
+    pub usual: Option<&'a [Outcome; 2]>,
 }
 
 impl Trial<'_> {
@@ -43,6 +42,7 @@ struct Listed {
 
 #[derive(Default)]
 pub struct Differences {
+    file: &'static str,
     listed: Vec<Listed>,
     /// The descriptions of the other differences, by route.
     report: BTreeMap<String, Vec<String>>,
@@ -51,13 +51,13 @@ pub struct Differences {
 }
 
 impl Differences {
-    pub fn read(version: u32) -> Result<Differences> {
+    pub fn read(file: &'static str, version: u32) -> Result<Differences> {
         let (mut listed, mut has_reason) = (Vec::new(), false);
-        for (number, line) in examples::lines(FILE, version)? {
+        for (number, line) in examples::lines(file, version)? {
             match line.split(" | ").collect::<Vec<_>>()[..] {
                 [reason] if reason.starts_with("why ") => has_reason = true,
                 [example, variations, verdict] => {
-                    ensure!(has_reason, "{FILE}:{number} has no reason");
+                    ensure!(has_reason, "{file}:{number} has no reason");
                     let variations = variations.split(", ").map(str::to_owned).collect();
                     listed.push(Listed {
                         number,
@@ -67,27 +67,43 @@ impl Differences {
                         matches: 0,
                     });
                 }
-                _ => bail!("{FILE}:{number} is neither `why REASON` nor `EXAMPLE | VARIATIONS | VERDICT`"),
+                _ => bail!("{file}:{number} is neither `why REASON` nor `EXAMPLE | VARIATIONS | VERDICT`"),
             }
         }
-        Ok(Differences { listed, ..Differences::default() })
+        Ok(Differences { file, listed, ..Differences::default() })
     }
 
     pub fn judge(&mut self, trial: &Trial<'_>) {
         self.requests += 1;
-        if trial.agrees() {
-            return;
+        if !trial.agrees() {
+            self.note(trial, &[trial.variation]);
         }
+    }
+
+    /// Judges a step of a sequence. The list must name each fact that differs, so that one known difference
+    /// does not hide another.
+    pub fn judge_facts(&mut self, trial: &Trial<'_>) {
+        self.requests += 1;
         let [theirs, ours] = trial.outcomes;
-        let verdict =
-            format!("{} / {}", behaviour(theirs, &trial.usual[0]), behaviour(ours, &trial.usual[1]));
-        let line = self.listed.iter_mut().find(|line| {
-            line.verdict == verdict
-                && matches(&line.example, &trial.example.text)
-                && line.variations.iter().any(|pattern| matches(pattern, trial.variation))
-        });
-        if let Some(line) = line {
-            line.matches += 1;
+        let facts = theirs.effect.symmetric_difference(&ours.effect).map(String::as_str);
+        let status = (theirs.accepted() != ours.accepted()).then_some("status");
+        self.note(trial, &Vec::from_iter(facts.chain(status)));
+    }
+
+    /// Reports a trial unless the list allows it under all these names.
+    fn note(&mut self, trial: &Trial<'_>, names: &[&str]) {
+        let [theirs, ours] = trial.outcomes;
+        let usual = |server: usize| trial.usual.map(|usual| &usual[server]);
+        let verdict = format!("{} / {}", behaviour(theirs, usual(0)), behaviour(ours, usual(1)));
+        let is_listed = |name: &&str| {
+            let line = self.listed.iter_mut().find(|line| {
+                line.verdict == verdict
+                    && matches(&line.example, &trial.example.text)
+                    && line.variations.iter().any(|pattern| matches(pattern, name))
+            });
+            line.map(|line| line.matches += 1).is_some()
+        };
+        if names.iter().all(is_listed) {
             return;
         }
         self.unlisted += 1;
@@ -108,13 +124,14 @@ impl Differences {
 
     /// Prints the totals, and fails if a difference was not listed.
     pub fn conclude(&self) -> Result<()> {
+        let file = self.file;
         let listed: usize = self.listed.iter().map(|line| line.matches).sum();
         eprintln!("{} requests, {listed} listed differences", self.requests);
         let unused = self.listed.iter().filter(|line| line.matches == 0).map(|line| line.number);
-        eprintln!("lines of {FILE} that matched nothing: {:?}", unused.collect::<Vec<_>>());
+        eprintln!("lines of {file} that matched nothing: {:?}", unused.collect::<Vec<_>>());
         ensure!(
             self.unlisted == 0,
-            "{} differences are not in {FILE}. They are printed above",
+            "{} differences are not in {file}. They are printed above",
             self.unlisted
         );
         Ok(())
@@ -122,11 +139,11 @@ impl Differences {
 }
 
 /// Says in one word what a server did.
-fn behaviour(outcome: &Outcome, usual: &Outcome) -> &'static str {
+fn behaviour(outcome: &Outcome, usual: Option<&Outcome>) -> &'static str {
     match (outcome.accepted(), outcome.effect.is_empty()) {
         (false, true) => "rejects",
         (false, false) => "partial",
-        (true, _) if usual.accepted() && outcome.effect == usual.effect => "usual",
+        (true, _) if usual.is_some_and(|usual| usual.accepted() && outcome.effect == usual.effect) => "usual",
         (true, true) => "nothing",
         (true, false) => "other",
     }

@@ -58,7 +58,7 @@ pub fn lines(file: &str, version: u32) -> Result<Vec<(usize, String)>> {
     Ok(applicable.collect())
 }
 
-fn parse(line: &str, topics: &mut Vec<Topic>) -> Result<()> {
+pub fn parse(line: &str, topics: &mut Vec<Topic>) -> Result<()> {
     let (keyword, rest) = line.split_once(' ').context("the line has only one word")?;
     if keyword == "topic" {
         topics.push(Topic { name: rest.to_owned(), ..Topic::default() });
@@ -78,7 +78,7 @@ fn parse(line: &str, topics: &mut Vec<Topic>) -> Result<()> {
     Ok(())
 }
 
-fn example(line: &str) -> Result<Example> {
+pub fn example(line: &str) -> Result<Example> {
     let (text, fields) = match line.split_once(" => ") {
         Some((text, fields)) => (text, Some(Fields::parse(fields))),
         None => (line, None),

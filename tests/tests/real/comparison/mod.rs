@@ -2,12 +2,14 @@
 //!
 //! The requests are the [`examples`] and their [`variations`]. The servers must agree on whether they accept
 //! a request, on what it changes and on which items a read selects, unless the list of [`differences`] says
-//! why they do not. `SEED` chooses other variations, and `TOPIC` one topic of the examples.
+//! why they do not. `SEED` chooses other variations, and `TOPIC` one topic of the examples. The
+//! [`sequences`] compare what ordinary requests do in combination.
 
 mod differences;
 mod examples;
 mod facts;
 mod request;
+mod sequences;
 mod server;
 mod variations;
 
@@ -27,16 +29,21 @@ use request::Request;
 use server::{Outcome, Server};
 
 const DEFAULT_SEED: u64 = 1;
+const DIFFERENCES: &str = "comparison-differences.txt";
+
+fn number_from(variable: &'static str, default: u64) -> Result<u64> {
+    std::env::var(variable).map_or(Ok(default), |number| number.parse()).context(variable)
+}
 
 #[tokio::test]
 #[ignore = "needs the real programs: make test-real"]
 async fn requests_have_the_same_effect_as_in_tikv_pd() -> Result<()> {
-    let seed = std::env::var("SEED").map_or(Ok(DEFAULT_SEED), |seed| seed.parse()).context("SEED")?;
+    let seed = number_from("SEED", DEFAULT_SEED)?;
     let only = std::env::var("TOPIC").unwrap_or_default();
     let tikv_pd = Scenario::options(1, 0)?.programs.path(Program::TikvPd)?;
     let mut pair = Pair::start(&tikv_pd).await?;
     let version = pair.theirs.major_version().await?;
-    let mut differences = Differences::read(version)?;
+    let mut differences = Differences::read(DIFFERENCES, version)?;
     for topic in examples::read(version)?.iter().filter(|topic| topic.name.contains(&only)) {
         let begun = Instant::now();
         pair.enter(topic).await.with_context(|| format!("preparing the topic {:?}", topic.name))?;
@@ -53,10 +60,10 @@ async fn requests_have_the_same_effect_as_in_tikv_pd() -> Result<()> {
 #[test]
 fn every_served_route_has_an_example_or_a_reason() -> Result<()> {
     examples::check_routes()?;
-    Differences::read(u32::MAX).map(drop)
+    Differences::read(DIFFERENCES, u32::MAX).map(drop)
 }
 
-/// Both servers. Between two requests, each is in the initial state of the current topic.
+/// Both servers. Between two examples, each is in the initial state of the current topic.
 struct Pair {
     theirs: Server,
     ours: Server,
@@ -83,7 +90,7 @@ impl Pair {
         found: &mut Differences,
     ) -> Result<()> {
         let usual = self.send(topic, example, &example.request).await?;
-        let trial = Trial { example, variation: UNCHANGED, outcomes: &usual, usual: &usual };
+        let trial = Trial { example, variation: UNCHANGED, outcomes: &usual, usual: Some(&usual) };
         found.judge(&trial);
         if !trial.agrees() {
             // Most variations would only repeat this difference.
@@ -92,7 +99,7 @@ impl Pair {
         let mut random = StdRng::seed_from_u64(seed ^ u64::from(crc32fast::hash(example.text.as_bytes())));
         for (variation, request) in variations::of(&example.request, &mut random) {
             let outcomes = self.send(topic, example, &request).await?;
-            found.judge(&Trial { example, variation: &variation, outcomes: &outcomes, usual: &usual });
+            found.judge(&Trial { example, variation: &variation, outcomes: &outcomes, usual: Some(&usual) });
         }
         Ok(())
     }

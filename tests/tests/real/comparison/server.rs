@@ -10,9 +10,9 @@ use hyper::{Method, StatusCode};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use serde_json::json;
+use serde_json::{Value, json};
 use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
-use tests::replay::dynamic::{Connection, Wire};
+use tests::replay::dynamic::{Connection, StreamEvent, Wire, from_json, to_json};
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;
 use tests::replay::record;
@@ -57,12 +57,15 @@ pub struct Server {
     program: PathBuf,
     url: String,
     client: Client<HttpConnector, Full<Bytes>>,
+    connection: Connection,
+    /// The header of gRPC requests.
+    header: Value,
     feed: Feed,
     last_heartbeat: Instant,
     /// The value of `$n`. It changes with every reset.
     fresh: u32,
     /// The initial state of the current topic.
-    initial: Facts,
+    pub initial: Facts,
     cluster: Cluster,
 }
 
@@ -77,7 +80,7 @@ impl Server {
         let connection = Connection::open(&Wire::compiled()?, url.trim_start_matches("http://")).await?;
         let members = connection.ask_json("pdpb.PD/GetMembers", &json!({})).await?;
         let cluster_id = members["header"]["cluster_id"].as_str().context("no cluster ID")?.parse()?;
-        let mut feed = Feed::new(record::state()?, connection, cluster_id, Raise(0));
+        let mut feed = Feed::new(record::state()?, connection.clone(), cluster_id, Raise(0));
         feed.bootstrap().await?;
         feed.all().await?;
         eventually("the schedulers", TIMEOUT, async || {
@@ -89,6 +92,8 @@ impl Server {
             program: program.to_owned(),
             url,
             client: Client::builder(TokioExecutor::new()).build_http(),
+            connection,
+            header: json!({"cluster_id": members["header"]["cluster_id"]}),
             feed,
             last_heartbeat: Instant::now(),
             fresh: FRESH.parse()?,
@@ -116,6 +121,17 @@ impl Server {
         request: &Request,
         fields: Option<&Fields>,
     ) -> Result<Outcome> {
+        let mut outcome = self.outcome(request, fields).await?;
+        let may_have_changed = request.method != Method::GET || outcome.status.is_none();
+        if may_have_changed && let Err(error) = self.note_and_undo(topic, &mut outcome).await {
+            eprintln!("replacing {} after {request}: {error:#}", self.program.display());
+            Box::pin(self.replace(topic)).await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Sends a request. The effect has only the fields of the response.
+    pub async fn outcome(&mut self, request: &Request, fields: Option<&Fields>) -> Result<Outcome> {
         if self.last_heartbeat.elapsed() > HEARTBEAT_INTERVAL {
             self.feed.stores().await?;
             self.last_heartbeat = Instant::now();
@@ -127,11 +143,6 @@ impl Server {
         let mut outcome = Outcome { request: request.to_string(), status, body, effect: Facts::new() };
         if let Some(fields) = fields.filter(|_| outcome.accepted()) {
             outcome.effect = fields.facts(&outcome.body);
-        }
-        let may_have_changed = request.method != Method::GET || status.is_none();
-        if may_have_changed && let Err(error) = self.note_and_undo(topic, &mut outcome).await {
-            eprintln!("replacing {} after {request}: {error:#}", self.program.display());
-            Box::pin(self.replace(topic)).await?;
         }
         Ok(outcome)
     }
@@ -166,19 +177,45 @@ impl Server {
         self.state(topic).await
     }
 
-    async fn state(&self, topic: &Topic) -> Result<Facts> {
+    pub async fn state(&self, topic: &Topic) -> Result<Facts> {
         let mut state = Facts::new();
         for read in &topic.state {
             let (status, body) = self.send(&read.request).await?;
             if let Some(fields) = read.fields.as_ref().filter(|_| status.is_success()) {
-                let name = read.text.rsplit(['/', ' ']).next().unwrap_or_default();
+                let target = read.request.target();
+                let name = target.rsplit('/').next().unwrap_or_default();
                 state.extend(fields.facts(&body).iter().map(|fact| format!("{name}{fact}")));
             }
         }
         Ok(state)
     }
 
+    /// Sends one gRPC message, also on a stream. An error of either kind is returned as status 400.
+    async fn call(&self, request: &Request) -> Result<(StatusCode, String)> {
+        let rpc = self.connection.wire().rpc(request.target().trim_start_matches('/'))?;
+        let mut body = request.body.clone().unwrap_or_default();
+        body["header"] = self.header.clone();
+        let mut stream = self.connection.stream(&rpc);
+        stream.send(from_json(&rpc.request, &body)?).await?;
+        stream.close();
+        let mut response = Value::Null;
+        while let Some(event) = stream.next().await {
+            match event {
+                StreamEvent::Response(message) => response = to_json(&message)?,
+                // Both servers end a stream of heartbeats with this text.
+                StreamEvent::End(end) if end.code() == tonic::Code::Ok || end.message() == "EOF" => {}
+                StreamEvent::End(end) => response = json!({"header": {"error": end.message()}}),
+            }
+        }
+        let status =
+            if response["header"]["error"].is_null() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
+        Ok((status, response.to_string()))
+    }
+
     async fn send(&self, request: &Request) -> Result<(StatusCode, String)> {
+        if request.method == "RPC" {
+            return tokio::time::timeout(RESPONSE_TIMEOUT, self.call(request)).await?;
+        }
         let fresh = self.fresh.to_string();
         let request = hyper::Request::builder()
             .method(&request.method)

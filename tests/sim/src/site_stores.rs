@@ -3,8 +3,10 @@
 //!
 //! - A store sends Raft messages only to the available stores, if it was given any.
 //! - In `sync` and `async_wait`, a write or a change of peers needs voters in both data centres.
-//! - In `sync_recover`, a Region begins to need them once the other one is less than 50 entries behind, even if
-//!   that store is dead.
+//! - In `sync_recover`, each peer commits by majority until it has led the Region at a heartbeat and found the
+//!   other data centre less than 50 entries behind, even if that store is dead. The peers of a new Region and
+//!   of a restarted store begin again, and the first heartbeat of a new leader finds nothing.
+//! - A Region with all voters in one data centre commits by majority, and never reports that it is in both.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,10 +22,15 @@ use proto::replication_modepb::{
 };
 use tokio::time::{sleep, timeout};
 
+use crate::chance::{one_of, percent};
+use crate::report;
 use crate::world::World;
 
+pub const SITES: [&str; 2] = ["east", "west"];
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
-const CAUGHT_UP_ENTRIES: u64 = 50;
+const CAUGHT_UP_ENTRIES: usize = 50;
+/// A split adds this to the ID of a Region, for that of the new one.
+const SPLIT_ID_STEP: u64 = 50;
 
 pub struct Store {
     pub site: &'static str,
@@ -31,7 +38,7 @@ pub struct Store {
     pub told: Option<DrAutoSync>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Region {
     pub meta: metapb::Region,
     pub leader: u64,
@@ -40,8 +47,15 @@ pub struct Region {
     pub log: Vec<Duration>,
     /// How many writes each store has. One that waits for a snapshot is missing.
     matched: BTreeMap<u64, usize>,
-    /// The state in which it has caught up.
-    synced_in: u64,
+    /// The state in which the peer on each store has found that the Region has caught up.
+    synced_in: BTreeMap<u64, u64>,
+    reported_term: u64,
+    /// Both data centres have had all its writes at some time since it got voters in both.
+    pub is_covered: bool,
+    /// When it last acknowledged a write that the state did not require in both data centres.
+    pub last_by_majority: Duration,
+    /// Where it will split.
+    split_key: Option<Vec<u8>>,
 }
 
 pub struct Model {
@@ -50,9 +64,21 @@ pub struct Model {
 }
 
 impl Region {
-    pub fn new(meta: metapb::Region) -> Self {
+    pub fn new(meta: metapb::Region, split_key: Vec<u8>) -> Self {
         let matched = meta.peers.iter().map(|peer| (peer.store_id, 0)).collect();
-        Self { leader: meta.peers[0].store_id, term: 6, meta, matched, ..Self::default() }
+        let (leader, split_key) = (meta.peers[0].store_id, Some(split_key));
+        Self { leader, term: 6, meta, matched, split_key, ..Self::default() }
+    }
+
+    /// Returns the new Region, which has the first part of the keys.
+    fn split(&mut self) -> Option<Region> {
+        let key = self.split_key.take()?;
+        self.meta.region_epoch.get_or_insert_default().version += 1;
+        let mut new = Region { term: 6, reported_term: 0, synced_in: BTreeMap::new(), ..self.clone() };
+        new.meta.id += SPLIT_ID_STEP;
+        new.meta.peers.iter_mut().zip(new.meta.id + 1..).for_each(|(peer, id)| peer.id = id);
+        (new.meta.end_key, self.meta.start_key) = (key.clone().into(), key.into());
+        Some(new)
     }
 
     fn halves(&self) -> [Vec<u64>; 2] {
@@ -107,12 +133,31 @@ impl Model {
             && region.has_quorum(|other| self.reaches(store, other))
     }
 
-    fn commits(&self, region: &Region) -> bool {
-        let needs_both = self.stores[&region.leader].told.as_ref().is_some_and(|told| match told.state() {
+    pub fn switch(&mut self, store: u64, is_up: bool) {
+        self.stores.entry(store).and_modify(|it| it.is_up = is_up);
+        for region in &mut self.regions {
+            region.synced_in.remove(&store);
+        }
+    }
+
+    pub fn has_voter_in(&self, region: &Region, site: &str) -> bool {
+        region.halves().iter().all(|half| half.iter().any(|id| self.stores[id].site == site))
+    }
+
+    fn has_both_sites(&self, region: &Region) -> bool {
+        SITES.iter().all(|site| self.has_voter_in(region, site))
+    }
+
+    fn has_group_commit(&self, region: &Region) -> bool {
+        self.stores[&region.leader].told.as_ref().is_some_and(|told| match told.state() {
             DrAutoSyncState::Sync | DrAutoSyncState::AsyncWait => true,
-            DrAutoSyncState::SyncRecover => region.synced_in == told.state_id,
+            DrAutoSyncState::SyncRecover => region.synced_in.get(&region.leader) == Some(&told.state_id),
             DrAutoSyncState::Async => false,
-        });
+        })
+    }
+
+    fn commits(&self, region: &Region) -> bool {
+        let needs_both = self.has_group_commit(region);
         let reaches_all_sites = |half: &Vec<u64>| {
             let reached = half.iter().filter(|id| self.reaches(region.leader, **id));
             let reached: BTreeSet<_> = reached.map(|id| self.stores[id].site).collect();
@@ -126,15 +171,16 @@ impl Model {
         let newest = |site| {
             region.matched.iter().filter(|(id, _)| self.stores[*id].site == site).map(|it| *it.1).max()
         };
-        newest("east").min(newest("west")).unwrap_or(0)
+        SITES.map(newest).into_iter().min().flatten().unwrap_or(0)
     }
 
-    /// Lets each Region elect a leader if necessary, and try one write.
+    /// Lets each Region elect a leader if necessary or by chance, try one write, and perhaps split.
     pub fn step(&mut self) {
-        let mut regions = std::mem::take(&mut self.regions);
+        let (mut regions, mut new) = (std::mem::take(&mut self.regions), Vec::new());
         for region in &mut regions {
             let stores: Vec<u64> = region.meta.peers.iter().map(|peer| peer.store_id).collect();
-            let mut candidates = [region.leader].into_iter().chain(stores.iter().copied());
+            let challenger = one_of(stores.iter().copied()).filter(|_| percent(2));
+            let mut candidates = challenger.into_iter().chain([region.leader]).chain(stores.iter().copied());
             let Some(leader) = candidates.find(|id| self.can_lead(region, *id)) else { continue };
             region.term += u64::from(leader != region.leader);
             region.leader = leader;
@@ -143,18 +189,45 @@ impl Model {
             region.log.extend(acknowledged);
             let reached = stores.into_iter().filter(|id| self.reaches(leader, *id));
             region.matched.extend(reached.map(|id| (id, region.log.len())));
-            let is_close = ((region.log.len() - self.in_both(region)) as u64) < CAUGHT_UP_ENTRIES;
-            if let Some(told) = self.stores[&leader].told.as_ref().filter(|_| is_close) {
-                region.synced_in = told.state_id;
+            region.is_covered = self.has_both_sites(region)
+                && (region.is_covered || self.in_both(region) == region.log.len());
+            if let Some(now) = acknowledged.filter(|_| !self.has_group_commit(region)) {
+                region.last_by_majority = now;
+            }
+            if acknowledged.is_some() && percent(1) {
+                new.extend(region.split());
             }
         }
+        report::checked("splits in two data centres", new.len());
+        regions.extend(new);
         self.regions = regions;
     }
 
-    fn reports(&self, store: u64) -> Vec<RegionHeartbeatRequest> {
-        let led = self.regions.iter().filter(|it| it.leader == store && self.can_lead(it, store));
-        let state = RegionReplicationState::IntegrityOverLabel.into();
-        let report = |region: &Region| {
+    /// What the leader finds at a heartbeat.
+    fn check_replication(&self, region: &mut Region) -> Option<RegionReplicationStatus> {
+        let is_new = std::mem::replace(&mut region.reported_term, region.term) != region.term;
+        let told = self.stores[&region.leader].told.as_ref()?;
+        let is_close = region.log.len() - self.in_both(region) < CAUGHT_UP_ENTRIES;
+        let state = match told.state() {
+            DrAutoSyncState::Async => RegionReplicationState::SimpleMajority,
+            _ if region.synced_in.get(&region.leader) == Some(&told.state_id) => {
+                RegionReplicationState::IntegrityOverLabel
+            }
+            _ if is_new => RegionReplicationState::Unknown,
+            _ if is_close && self.has_both_sites(region) => {
+                region.synced_in.insert(region.leader, told.state_id);
+                RegionReplicationState::IntegrityOverLabel
+            }
+            _ => RegionReplicationState::SimpleMajority,
+        };
+        Some(RegionReplicationStatus { state: state.into(), state_id: told.state_id })
+    }
+
+    fn reports(&mut self, store: u64) -> Vec<RegionHeartbeatRequest> {
+        let mut regions = std::mem::take(&mut self.regions);
+        let led = regions.iter_mut().filter(|it| it.leader == store && self.can_lead(it, store));
+        let report = |region: &mut Region| {
+            let replication_status = self.check_replication(region);
             let peers = || region.meta.peers.iter().copied();
             RegionHeartbeatRequest {
                 region: Some(region.meta.clone()),
@@ -162,11 +235,13 @@ impl Model {
                 pending_peers: peers().filter(|peer| !region.matched.contains_key(&peer.store_id)).collect(),
                 term: region.term,
                 approximate_size: 96 << 20,
-                replication_status: Some(RegionReplicationStatus { state, state_id: region.synced_in }),
+                replication_status,
                 ..Default::default()
             }
         };
-        led.map(report).collect()
+        let reports = led.map(report).collect();
+        self.regions = regions;
+        reports
     }
 
     fn obey(&mut self, command: RegionHeartbeatResponse) {
@@ -182,6 +257,8 @@ impl Model {
             command.change_peer_v2.map(|it| it.changes).or(command.change_peer.map(|it| vec![it]))
         {
             self.regions[at].change_peers(&changes);
+            let has_both_sites = self.has_both_sites(&self.regions[at]);
+            self.regions[at].is_covered &= has_both_sites;
         }
     }
 }
@@ -225,7 +302,7 @@ async fn talk_to_leader(world: &World, model: &RefCell<Model>, store: u64) -> Op
             if let Some(status) = response.into_inner().replication_status {
                 model.borrow_mut().stores.get_mut(&store)?.told = status.dr_auto_sync;
             }
-            for report in model.borrow().reports(store) {
+            for report in model.borrow_mut().reports(store) {
                 reports.unbounded_send(RegionHeartbeatRequest { header: header.clone(), ..report }).ok()?;
             }
             sleep(HEARTBEAT).await;

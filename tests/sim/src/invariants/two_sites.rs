@@ -1,5 +1,6 @@
-//! With DR Auto-Sync, acknowledged writes are where the state claims, a Region with a quorum accepts writes
-//! again in bounded time, a stop under a hold blocks none, and in the end the state returns to `sync`.
+//! With DR Auto-Sync, DR has what the status claims, a Region with a quorum accepts writes again in bounded
+//! time, and a stop under a hold blocks none. In the end, no leader commits by majority any more, even if a
+//! table is placed in one site.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -14,10 +15,9 @@ use tokio::time::sleep;
 use crate::chance::{millis, one_of, percent};
 use crate::node::Kind;
 use crate::report::{self, check};
-use crate::site_stores::{self, HEARTBEAT, Model, Region, Store};
+use crate::site_stores::{self, HEARTBEAT, Model, Region, SITES, Store};
 use crate::world::{FIRST_STORE, Phase, World};
 
-const SITES: [&str; 2] = ["east", "west"];
 const STORES_PER_SITE: u64 = 4;
 const REGIONS: u64 = 4;
 const WAIT_STORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,11 +43,14 @@ pub async fn check(world: &'static World) {
         join_all(scene.stores(|_| true).into_iter().map(|id| site_stores::run(world, &scene.model, id)));
     let story = async {
         scene.until_sync().await;
+        if percent(50) {
+            scene.place_table().await;
+        }
         loop {
             Box::pin(scene.strike()).await;
             sleep(millis(200, 10_000)).await;
             if world.phase() > Phase::Faults {
-                break scene.until_sync().await;
+                break Box::pin(scene.check_protection()).await;
             }
         }
     };
@@ -59,6 +62,12 @@ pub async fn check(world: &'static World) {
     }
 }
 
+/// A key in TiKV's encoding, which rules require. The first and the last table have open ends.
+fn key(table: u64, row: u8) -> Vec<u8> {
+    let is_end = row == 0 && table.is_multiple_of(REGIONS);
+    if is_end { Vec::new() } else { vec![b'k', table as u8, row, 0, 0, 0, 0, 0, 0xFA] }
+}
+
 impl Scene {
     fn new(world: &'static World) -> Self {
         let dr_voters = rand::random_range(1..=2);
@@ -68,21 +77,21 @@ impl Scene {
                 Store { site: SITES[usize::from(n >= STORES_PER_SITE)], is_up: true, told: None },
             )
         };
-        let key = |n: u64| if n.is_multiple_of(REGIONS) { String::new() } else { format!("k{n}") };
         let region = |n: u64| {
             let id = FIRST_STORE + 100 * (n + 1);
             let peer = |at: u64| {
                 let number = (n + at) % STORES_PER_SITE + if at > dr_voters { STORES_PER_SITE } else { 0 };
                 Peer { id: id + 1 + at, store_id: store(number).0, ..Peer::default() }
             };
-            Region::new(metapb::Region {
+            let meta = metapb::Region {
                 id,
-                start_key: key(n).into(),
-                end_key: key(n + 1).into(),
+                start_key: key(n, 0).into(),
+                end_key: key(n + 1, 0).into(),
                 region_epoch: Some(RegionEpoch { conf_ver: 9, version: 9 }),
                 peers: (0..=2 * dr_voters).map(peer).collect(),
                 ..Default::default()
-            })
+            };
+            Region::new(meta, key(n, 1))
         };
         let model = Model {
             stores: (0..2 * STORES_PER_SITE).map(store).collect(),
@@ -134,10 +143,26 @@ impl Scene {
             json!({"group_id": "pd", "id": site, "role": "voter", "count": count, "label_constraints": [constraint]})
         };
         let rules = [rule(primary, self.dr_voters + 1), rule(dr, self.dr_voters)];
-        self.order("POST /config/placement-rule", json!([{"group_id": "pd", "rules": rules}])).await;
+        self.order("POST /config/placement-rule/pd", json!({"group_id": "pd", "rules": rules})).await;
         for setting in [json!({"primary": primary}), json!({"dr": dr})] {
             self.order("POST /config/replication-mode", json!({"dr-auto-sync": setting})).await;
         }
+    }
+
+    /// Keeps a table in one site, or returns it to the general rules.
+    async fn place_table(&self) {
+        let (table, [primary, dr]) = (rand::random_range(0..REGIONS), self.roles.get());
+        let site = one_of([Some(primary), Some(primary), Some(dr), None]).flatten();
+        report::fault("placement of a table", format_args!("{table} in {site:?}"));
+        let rules = Vec::from_iter(site.map(|site| {
+            json!({
+                "group_id": "table", "id": "table", "role": "voter", "count": 3,
+                "start_key": hex::encode(key(table, 0)), "end_key": hex::encode(key(table + 1, 0)),
+                "label_constraints": [{"key": "dc", "op": "in", "values": [site]}],
+            })
+        }));
+        let bundle = json!({"group_id": "table", "group_index": 1, "group_override": true, "rules": rules});
+        self.order("POST /config/placement-rule/table", bundle).await;
     }
 
     async fn order(&self, request: &str, body: Value) {
@@ -160,8 +185,9 @@ impl Scene {
 
     fn switch(&self, stores: &[u64], is_up: bool) {
         self.changed.set(sim_os::now());
-        let mut model = self.model.borrow_mut();
-        model.stores.iter_mut().filter(|(id, _)| stores.contains(id)).for_each(|(_, it)| it.is_up = is_up);
+        for store in stores {
+            self.model.borrow_mut().switch(*store, is_up);
+        }
     }
 
     async fn strike(&self) {
@@ -169,7 +195,8 @@ impl Scene {
         let share = one_of([25, 50, 100]).unwrap_or(100);
         let stores = self.stores(|store| percent(if store.site == site { share } else { 5 }));
         let log = |what| report::fault(what, format_args!("{stores:?}"));
-        match rand::random_range(0..10) {
+        match rand::random_range(0..12) {
+            10.. => self.place_table().await,
             _ if stores.is_empty() => {}
             0 => {
                 log("swap of the sites");
@@ -219,14 +246,41 @@ impl Scene {
         serde_json::from_str(&text).ok().filter(|_| status == 200)
     }
 
-    async fn state(&self) -> Value {
+    async fn status(&self) -> Value {
         let status = self.ask("GET /pd/api/v1/replication_mode/status", "").await;
-        status.unwrap_or_default()["dr-auto-sync"]["state"].clone()
+        status.unwrap_or_default()["dr-auto-sync"].clone()
     }
 
+    /// Waits until the status claims all that it can, given the Regions that are outside DR.
     async fn until_sync(&self) {
-        while self.state().await != "sync" {
+        loop {
+            let (status, outside) = (self.status().await, self.regions_outside_dr());
+            if status["state"] == "sync"
+                && status["partial"] != true
+                && status["regions_outside_dr"].as_u64().unwrap_or(0) == outside as u64
+            {
+                check!(status["acid_consistent"] == (outside == 0), "{outside} are outside DR: {status}");
+                return report::checked("Regions outside DR", outside);
+            }
             sleep(HEARTBEAT).await;
+        }
+    }
+
+    fn regions_outside_dr(&self) -> usize {
+        let model = self.model.borrow();
+        model.regions.iter().filter(|it| !model.has_voter_in(it, self.roles.get()[1])).count()
+    }
+
+    /// Leaders keep changing and Regions keep splitting meanwhile.
+    async fn check_protection(&self) {
+        // The last faults may still cause a change of the state.
+        sleep(2 * WAIT_STORE_TIMEOUT).await;
+        self.until_sync().await;
+        let since = sim_os::now();
+        sleep(10 * HEARTBEAT).await;
+        for region in &self.model.borrow().regions {
+            let at = region.last_by_majority;
+            check!(at <= since, "{:?} has committed without DR at {at:?}", region.meta);
         }
     }
 
@@ -249,19 +303,34 @@ impl Scene {
         }
     }
 
+    /// What the two sites had in common of the Regions in both: the newest write, and the oldest that one
+    /// site lacks.
+    fn common_writes(&self) -> (Option<Duration>, Option<Duration>) {
+        let model = self.model.borrow();
+        let logs =
+            || model.regions.iter().filter(|it| it.is_covered).map(|it| it.log.split_at(model.in_both(it)));
+        (
+            logs().filter_map(|it| it.0.last()).max().copied(),
+            logs().filter_map(|it| it.1.first()).min().copied(),
+        )
+    }
+
     async fn check_claims(&self) {
         loop {
             sleep(HEARTBEAT).await;
-            let (sent, state) = (sim_os::now(), self.state().await);
-            let model = self.model.borrow();
-            for region in model.regions.iter().filter(|_| state == "sync" || state == "async_wait") {
-                let exposed =
-                    region.log.get(model.in_both(region)).filter(|acknowledged| **acknowledged < sent);
-                check!(
-                    exposed.is_none(),
-                    "in {state}, one site lacks the write at {exposed:?} to {:?}",
-                    region.meta
-                );
+            let (newest, lacking) = self.common_writes();
+            let (sent, status) = (sim_os::now(), self.status().await);
+            check!(status["state"] != "sync_recover" || status["partial"] == true, "{status}");
+            if status["partial"] == true {
+                check!(status["acid_consistent"] == false, "{status}");
+            } else if status["state"] == "async" {
+                // A transaction can span any Regions, so only the data of one moment is consistent.
+                let is_one_moment = lacking.is_none() || newest < lacking;
+                check!(is_one_moment, "DR has a write at {newest:?}, but not that at {lacking:?}: {status}");
+                report::checked("claims about a frozen DR", 1);
+            } else if status["state"] == "sync" || status["state"] == "async_wait" {
+                let exposed = self.common_writes().1.filter(|acknowledged| *acknowledged < sent);
+                check!(exposed.is_none(), "one site lacks the write at {exposed:?}: {status}");
                 report::checked("claims of DR Auto-Sync", 1);
             }
         }

@@ -125,7 +125,8 @@ async fn fail_and_return(scenario: &mut Scenario, stores: Range<usize>) -> Resul
     scenario.expect(DR_AWAY);
     scenario.tikv[stores.clone()].iter_mut().try_for_each(|tikv| tikv.process.kill())?;
     reaches(scenario, "async").await?;
-    start_again(scenario, stores).await
+    scenario.progress().await?;
+    scenario.tikv[stores].iter_mut().try_for_each(|tikv| tikv.process.start())
 }
 
 async fn hold_dr(scenario: &mut Scenario) -> Result<()> {
@@ -133,14 +134,12 @@ async fn hold_dr(scenario: &mut Scenario) -> Result<()> {
     scenario.expect(&["DR_OUT_OF_SYNC", "STORE_MAINTENANCE"]);
     scenario.pd.run("hold dc=west --for 2h").await?;
     scenario.tikv[WEST].iter_mut().try_for_each(|tikv| tikv.process.kill())?;
-    start_again(scenario, WEST).await?;
-    scenario.pd.run("unhold dc=west").await.map(drop)
-}
-
-/// Starts the stores once SQL has worked without them.
-async fn start_again(scenario: &mut Scenario, mut stores: Range<usize>) -> Result<()> {
     scenario.progress().await?;
-    stores.try_for_each(|index| scenario.tikv[index].process.start())
+    // Without the hold, writes would wait for stores that are still starting.
+    for index in WEST {
+        scenario.start_tikv(index).await?;
+    }
+    scenario.pd.run("unhold dc=west").await.map(drop)
 }
 
 /// The west is the primary by now. It takes the leader and another member with it.

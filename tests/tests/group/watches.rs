@@ -140,11 +140,16 @@ async fn a_watch_that_requires_a_leader_ends_on_a_follower_that_waits_for_a_snap
     cluster.members()[behind].process().pause()?;
     std::fs::remove_dir(cluster.members()[behind].data().join("raft/snap"))?;
     let writer = EtcdClient::connect(&urls[leads]).await?;
-    // The log is cut a moment after it has reached 20,000 entries, so the writes must go on beyond that.
+    // The leader sends a silent follower a limited number of messages. In large batches, those could hold all the
+    // entries.
+    for _ in 0..300 {
+        writer.put("/busy", "").await.ok();
+    }
+    // The log is cut when it has 20,000 entries.
     let writers = (0..100).map(|_| {
         let writer = writer.clone();
         async move {
-            let mut left = 250;
+            let mut left = 200;
             while left > 0 {
                 left -= usize::from(writer.put("/busy", "").await.is_ok());
             }

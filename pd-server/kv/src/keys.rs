@@ -336,7 +336,7 @@ impl Keys {
     }
 
     /// Exists in such a group until a store has reported to it. It has the end of the survivor's log as JSON,
-    /// and is empty after a restore from a backup.
+    /// and is empty if there was no survivor.
     pub fn provisional(&self) -> Bytes {
         self.under("recovery/provisional")
     }

@@ -399,4 +399,12 @@ async fn pd_recover_gets_its_cluster_id_at_a_revision_that_is_raised_already() {
     let done = kv.txn(txn).await.unwrap().into_inner();
     let revision = done.header.unwrap().revision;
     assert!(done.succeeded && revision > 1_000_000_000, "the cluster ID changed at revision {revision}");
+
+    // Without this record, the group would stop a returning old one before any store has reported.
+    let read = proto::etcdserverpb::RangeRequest {
+        key: keys.provisional(),
+        serializable: true,
+        ..Default::default()
+    };
+    assert_eq!(kv.range(read).await.unwrap().into_inner().count, 1);
 }

@@ -94,6 +94,7 @@ impl LostGroup {
             let has_own_id = Compare::value(keys::CLUSTER_ID, keys::encode_be(session.cluster_id));
             let txn = self.transaction(&session.keys, &records).when(has_own_id);
             let txn = txn.then(Op::put(self.keys.recovery(), Recovery::now().encode()));
+            let txn = txn.then(Op::put(self.keys.provisional(), ""));
             let done = session.writer.long_txn(txn).await?;
             if done.succeeded {
                 info!(

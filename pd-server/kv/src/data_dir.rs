@@ -351,6 +351,12 @@ pub fn record_in(path: &Path) -> Option<MemberRecord> {
     parse(&record, &fs::read(&record).ok()?).ok()
 }
 
+/// Whether a member has entered a group with this directory. One that has replaced a member of tikv/pd has its
+/// record in a subdirectory, but leaves the sign of a member here.
+pub fn has_member(path: &Path) -> bool {
+    record_in(path).is_some_and(|record| record.group.is_some()) || etcd_files::seal_of(path).is_some()
+}
+
 pub fn name_in(path: &Path) -> Option<String> {
     record_in(path).map(|record| record.name)
 }

@@ -441,6 +441,8 @@ mod tests {
         let ours = agreed(identity("pd1", 1));
         assert_eq!(check_handshake(&ours, &joined("renamed", 2, &[1])), Ok(()));
         assert!(check_handshake(&ours, &agreed(identity("renamed", 2))).is_err());
+        let taken = check_handshake(&ours, &joined("pd1", 2, &[1])).unwrap_err().to_string();
+        assert!(taken.contains("the name is taken"), "{taken}");
     }
 
     #[test]

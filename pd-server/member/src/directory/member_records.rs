@@ -118,10 +118,11 @@ impl MemberRecords {
         known.is_some_and(|known| !known.incarnation.is_empty() && known.incarnation == theirs.incarnation)
     }
 
-    /// The member that a handshake claims to come from. One that runs in the group may have a new name.
+    /// The member that a handshake claims to come from. One that runs in the group may have a new name, if that
+    /// is free.
     pub(crate) fn sender_of(&self, theirs: &MemberIdentity) -> Option<&RegisteredMember> {
         let by_id = self.members.get(&MemberId(theirs.member_id)).filter(|_| theirs.started);
-        by_id.or_else(|| self.by_name(&theirs.name))
+        self.by_name(&theirs.name).or(by_id)
     }
 
     pub fn names(&self) -> Vec<String> {

@@ -282,7 +282,6 @@ impl Config {
 /// Who this member is, and where it keeps its data.
 struct Identity {
     name: String,
-    /// True if no name is given, and the data directory has one.
     /// The member has been started before, so `initial-cluster` need not list its present name.
     has_history: bool,
     data_dir: PathBuf,
@@ -299,8 +298,7 @@ impl Identity {
         let given_name = own.name.clone().or_else(|| shadow.as_ref().map(|_| shadow::NAME.to_owned()));
         // The host name can change, but the member in the directory keeps its name.
         let kept_name = directory.as_deref().filter(|_| given_name.is_none()).and_then(data_dir::name_in);
-        let record = directory.as_deref().and_then(data_dir::record_in);
-        let has_history = kept_name.is_some() || record.and_then(|it| it.group).is_some_and(|it| it.started);
+        let has_history = kept_name.is_some() || directory.as_deref().is_some_and(data_dir::has_member);
         let name = given_name.or(kept_name).unwrap_or_else(|| format!("pd-{}", host.name));
         check_name(&name).map_err(|reason| wrong("name", reason))?;
         let is_new = || directory.as_deref().and_then(data_dir::name_in).as_deref() != Some(name.as_str());

@@ -158,6 +158,8 @@ pub enum Objection {
     Leader(usize),
     Majority,
     Newer(usize),
+    /// It does not report its log, which may be newer.
+    EarlierVersion(usize),
 }
 
 /// The last entry of a log. The later one has all acknowledged writes of the other.
@@ -190,7 +192,7 @@ pub enum Sighting {
     Fellow {
         votes: bool,
         knows_leader: bool,
-        log_end: LogEnd,
+        log_end: Option<LogEnd>,
     },
     /// A member of another group of this cluster.
     Stranger(Standing),
@@ -298,6 +300,7 @@ impl Start {
             Sighting::Stranger(_) => Some(Objection::Continued(index)),
             Sighting::Starting => Some(Objection::Starting(index)),
             Sighting::Preparing => Some(Objection::FlagToo(index)),
+            Sighting::Fellow { log_end: None, .. } => Some(Objection::EarlierVersion(index)),
             Sighting::Nobody | Sighting::Fellow { .. } => None,
         });
         self.objection = rivals.chain(lost_group_has_more(log_end, votes.into(), voters, sightings)).min();
@@ -318,6 +321,12 @@ impl Standing {
     /// Whether its leader must look for the lost group before it serves, and often afterwards.
     pub fn is_in_doubt(&self) -> bool {
         self.provisional.is_some() && !self.is_rehearsal
+    }
+
+    /// Whether the operator has given up a forced recovery. Otherwise a reboot could revive it days later, while
+    /// the old group happens to be down.
+    pub fn is_abandoned(&self, is_alone: bool, has_flag: bool) -> bool {
+        is_alone && !has_flag && self.provisional > Some(LogEnd::default())
     }
 
     /// Whether it tells the members of the lost group to stop when they greet it.
@@ -359,7 +368,7 @@ fn lost_group_has_more(
             return Some(Objection::Leader(index));
         }
         running += usize::from(votes);
-        if log_end > newest.0 {
+        if let Some(log_end) = log_end.filter(|it| *it > newest.0) {
             newest = (log_end, Some(Objection::Newer(index)));
         }
     }
@@ -370,7 +379,24 @@ fn lost_group_has_more(
 mod tests {
     use super::*;
 
-    /// The model check covers all but names, and logs that are lost.
+    #[test]
+    fn a_running_member_that_cannot_report_its_log_keeps_the_flag_from_counting() {
+        let mut start = Start::new(Flags { force: true, ..Flags::default() });
+        let log_end = LogEnd { term: 2, index: 9 };
+        start.handle_replay(Replay {
+            log_end,
+            voters: 5,
+            votes: true,
+            is_switching: false,
+            has_cluster: true,
+        });
+        start.handle_look(&[
+            Sighting::Nobody,
+            Sighting::Fellow { votes: true, knows_leader: false, log_end: None },
+        ]);
+        assert_eq!(start.force(), Step::RejectFlag(Objection::EarlierVersion(1)));
+    }
+
     #[test]
     fn a_member_takes_a_free_name_unless_it_is_a_copy_or_half_way_into_a_group() {
         let member = Stage::Member { has_joined: false };

@@ -20,7 +20,7 @@ use tracing::info;
 use crate::directory::calls::{ProbeResult, WHO_MAX, channel, get_members, leader_in, who_responds};
 use crate::directory::succession::Succession;
 use crate::leadership::NotLeader;
-use crate::{ClusterService, Member, MemberId, Membership};
+use crate::{ClusterService, Member, MemberId, Membership, MembershipEnd, MembershipEndReason, StartError};
 
 /// The client port says this during a forced recovery, by which members with the flag recognize each other.
 pub(crate) const PREPARING: &str = "preparing to continue alone";
@@ -32,14 +32,16 @@ const PROVISIONAL_PAUSE: Duration = Duration::from_millis(250);
 /// The leader's watch for other groups of its cluster.
 pub struct OtherGroups {
     membership: Membership,
+    has_force_flag: bool,
     second_group: Mutex<Option<String>>,
     /// Keeps a store's report from confirming this group while it gives way.
     deciding: tokio::sync::Mutex<()>,
 }
 
 impl OtherGroups {
-    pub(crate) fn new(membership: Membership) -> Self {
-        Self { membership, second_group: Mutex::default(), deciding: tokio::sync::Mutex::default() }
+    pub(crate) fn new(membership: Membership, has_force_flag: bool) -> Self {
+        let (second_group, deciding) = Default::default();
+        Self { membership, has_force_flag, second_group, deciding }
     }
 
     /// A URL at which this leader has found another group with the same cluster ID.
@@ -71,6 +73,10 @@ impl OtherGroups {
         directory.reload_off_thread().await;
         if directory.standing().is_in_doubt() {
             self.look_around().await;
+        }
+        if directory.standing().is_abandoned(directory.others().is_empty(), self.has_force_flag) {
+            let text = StartError::Interrupted(directory.data_dir.path().to_path_buf()).to_string();
+            directory.end_membership(MembershipEnd { text, reason: MembershipEndReason::Superseded });
         }
         if self.membership.members().ended_membership().is_some() {
             std::future::pending::<()>().await;
@@ -143,7 +149,10 @@ pub(crate) async fn look(
         let knows_leader = members.and_then(|it| leader_in(it.ok()?, cluster_id)).is_some();
         match votes(MemberId(found.member_id)) {
             // After a power cut, its state may lack the cluster ID that its log has.
-            Some(votes) => Sighting::Fellow { votes, knows_leader, log_end },
+            Some(votes) => {
+                let is_reported = found.last_index > 0 || found.cluster_id == 0;
+                Sighting::Fellow { votes, knows_leader, log_end: is_reported.then_some(log_end) }
+            }
             None if found.cluster_id == 0 => Sighting::Starting,
             None if found.cluster_id != cluster_id => Sighting::Nobody,
             None => Sighting::Stranger(Standing {
@@ -183,6 +192,7 @@ pub(crate) fn describe(objection: Objection, places: &[Member]) -> String {
         Objection::Leader(at) => format!("the group of {} has a leader", places[at].name),
         Objection::Majority => "a majority of the old group is running".to_owned(),
         Objection::Newer(at) => format!("member {} is running with a newer state", places[at].name),
+        Objection::EarlierVersion(at) => format!("member {} is too old to report its state", places[at].name),
     }
 }
 

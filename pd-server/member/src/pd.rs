@@ -250,7 +250,7 @@ impl Pd {
         let migration = Migration::new(kv.clone(), members.clone(), files);
 
         let availability = Availability::new(membership.clone());
-        let other_groups = Arc::new(OtherGroups::new(membership.clone()));
+        let other_groups = Arc::new(OtherGroups::new(membership.clone(), config.force_new_cluster));
 
         availability_service.open(&availability);
         cluster_service.open(membership.clone());

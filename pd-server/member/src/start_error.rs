@@ -57,8 +57,8 @@ pub enum StartError {
     #[error("--force-new-cluster: {0}")]
     Force(String),
     #[error(
-        "data directory {}: an earlier start with --force-new-cluster was interrupted, so this member cannot return to \
-         its group. If that group serves again, replace this member: run `pd-ctl member delete name NAME`, then start \
+        "data directory {}: an earlier start with --force-new-cluster was interrupted before a store had reported, and this \
+         member cannot return to its old group. If that group serves again, replace this member: run `pd-ctl member delete name NAME`, then start \
          it with an empty --data-dir and --join. To finish the recovery instead, start it with the flag again",
         .0.display()
     )]

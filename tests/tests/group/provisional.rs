@@ -52,9 +52,16 @@ async fn a_recovery_to_which_no_store_has_reported_gives_way_to_the_old_group() 
     put(cluster.member(0), "provisional", 0).await?;
     cluster.member(0).kill()?;
 
+    // Without the flag, it would otherwise serve whenever the others happen to be down.
+    cluster.member(0).start()?;
+    exits_for_good(cluster.member(0), "before a store had reported")?;
+    start_with_flag(cluster.member(0))?;
+    put(cluster.member(0), "provisional", 0).await?;
+    cluster.member(0).kill()?;
+
     (1..3).try_for_each(|member| cluster.member(member).start())?;
     put(cluster.member(1), "acknowledged", 0).await?;
-    cluster.member(0).start()?;
+    start_with_flag(cluster.member(0))?;
     exits_for_good(cluster.member(0), "no store has reported since the recovery")?;
     ensure!(get(cluster.member(2), "acknowledged").await?.is_some());
 

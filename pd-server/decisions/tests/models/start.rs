@@ -22,7 +22,7 @@ struct Recoveries {
     has_backups: bool,
     /// Voters of the first group that are lost for good once it has served. With two, it had five.
     lost_voters: usize,
-    /// Without these two, the machines see each other as they see members of version 1.1.
+    /// Without these two, the machines know only what version 1.1 knew.
     reports_logs: bool,
     begins_provisional: bool,
 }
@@ -412,7 +412,7 @@ impl Recoveries {
                     knows_leader: world.groups[group]
                         .leader
                         .is_some_and(|it| it.serves && world.reaches(other, it.machine)),
-                    log_end: log_end(if self.reports_logs { it.log } else { 0 }),
+                    log_end: Some(log_end(if self.reports_logs { it.log } else { 0 })),
                 },
                 (Process::Running, Some(_)) if it.log == 0 => Sighting::Starting,
                 (Process::Running, Some(group)) if it.group != world.machines[machine].group => {
@@ -557,6 +557,12 @@ impl World {
         let (group, leader) = self.led_by(machine)?;
         if let Some(winner) = self.winner(group, &leader.seen?) {
             self.give_way(machine, group, winner);
+            return Some(());
+        }
+
+        let is_alone = MACHINES.into_iter().filter(|it| self.machines[*it].group == Some(group)).count() == 1;
+        if self.standing(group).is_abandoned(is_alone, self.machines[machine].has_flag) {
+            self.machines[machine].process = Process::Failed;
             return Some(());
         }
 

@@ -19,7 +19,7 @@ pub enum MembershipEndReason {
     /// The log lacks entries that the member has acknowledged (rule 3). With its vote, the group could lose
     /// data that it has acknowledged. The member has already stopped taking part.
     EntriesLost,
-    /// A recovered group has taken the place of this one.
+    /// Its group has given way to another, or is a recovery that the operator has given up.
     Superseded,
 }
 

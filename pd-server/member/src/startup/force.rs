@@ -84,6 +84,9 @@ impl Survivor {
             Objection::FlagToo(_) => "only one member may continue",
             Objection::Majority => "start without the flag, or stop the others",
             Objection::Newer(_) => "give the flag to that member instead",
+            Objection::EarlierVersion(_) => {
+                "run `pd-ctl snapshot save` at both, continue from the one with the higher revision, and stop the other"
+            }
         };
         format!("{}; {advice}", describe(objection, &self.others))
     }

@@ -326,14 +326,19 @@ fn number(records: &BTreeMap<Bytes, Bytes>, key: &Bytes) -> io::Result<u64> {
     })
 }
 
-/// Replaces a state of DR Auto-Sync that promises all writes in DR, because the old group may have left it
-/// since.
+/// Withdraws what the state of DR Auto-Sync promises about DR, because the old group may have left it since.
 fn no_longer_in_sync(record: &[u8], bound_ns: u64) -> Option<Bytes> {
-    let old: Value = serde_json::from_slice(record).ok()?;
-    let copied = UNIX_EPOCH + Duration::from_nanos(bound_ns.saturating_sub(BOUND_AHEAD_NS).min(now_ns()));
-    let last_sync = humantime::format_rfc3339_millis(copied).to_string();
-    let new = json!({"state": "sync_recover", "state_id": old["state_id"], "last_sync": last_sync});
-    (old["state"] == "sync" || old["state"] == "async_wait").then(|| new.to_string().into())
+    let mut state: Value = serde_json::from_slice(record).ok()?;
+    if state["state"] == "sync" || state["state"] == "async_wait" {
+        let copied = UNIX_EPOCH + Duration::from_nanos(bound_ns.saturating_sub(BOUND_AHEAD_NS).min(now_ns()));
+        let last_sync = match state["partial"] == true {
+            true => state["last_sync"].take(),
+            false => humantime::format_rfc3339_millis(copied).to_string().into(),
+        };
+        state = json!({"state": "sync_recover", "state_id": state["state_id"], "last_sync": last_sync});
+    }
+    state.as_object_mut()?.insert("partial".to_owned(), true.into());
+    Some(state.to_string().into())
 }
 
 /// The configuration with `halt-scheduling`. Otherwise the planner would immediately remove replicas, for
@@ -474,10 +479,18 @@ mod tests {
 
     #[test]
     fn a_copy_of_the_state_sync_holds_only_for_its_own_time() {
-        let adapted = no_longer_in_sync(br#"{"state":"sync","state_id":7}"#, 63_000_000_000).unwrap();
-        let expected =
-            json!({"state": "sync_recover", "state_id": 7, "last_sync": "1970-01-01T00:01:00.000Z"});
-        assert_eq!(serde_json::from_slice::<Value>(&adapted).unwrap(), expected);
-        assert_eq!(no_longer_in_sync(br#"{"state":"async","state_id":7}"#, 0), None);
+        let adapted = |record: Value| {
+            let adapted = no_longer_in_sync(record.to_string().as_bytes(), 63_000_000_000).unwrap();
+            serde_json::from_slice::<Value>(&adapted).unwrap()
+        };
+        let recovering = |since: &str| json!({"state": "sync_recover", "state_id": 7, "last_sync": since, "partial": true});
+        assert_eq!(adapted(json!({"state": "sync", "state_id": 7})), recovering("1970-01-01T00:01:00.000Z"));
+        let behind = json!({"state": "sync", "state_id": 7, "last_sync": "earlier", "partial": true});
+        assert_eq!(adapted(behind), recovering("earlier"));
+        assert_eq!(
+            adapted(json!({"state": "async"})),
+            json!({"state": "async", "partial": true}),
+            "it may have thawed"
+        );
     }
 }

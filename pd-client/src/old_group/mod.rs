@@ -72,7 +72,8 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const RESPONSE_MAX: Duration = Duration::from_secs(10);
 /// Longest wait for a timestamp. A leader responds within milliseconds, and its last attempts take half a
 /// second.
-const TIMESTAMP_MAX: Duration = Duration::from_secs(1);
+/// A leader of pd-rs that may not serve yet holds a request for 1 s before it rejects it.
+const TIMESTAMP_MAX: Duration = Duration::from_millis(1_500);
 /// Attempts to replace the record of the leader. One fails if the leader changes at this moment.
 const FENCE_TRIES: u32 = 10;
 /// Most stores or leases that are read concurrently.

@@ -154,6 +154,9 @@ async fn grant(
             return Err(Status::invalid_argument(text));
         }
         let mut spent = spent.map_or(0.0, |spent| spent.r_r_u + spent.w_r_u);
+        if needed.is_empty() {
+            session.resource_groups.note_spending(&id, request.client_unique_id, spent);
+        }
         let grant = |item: wire::RequestUnitItem| {
             let (client, spent) = (request.client_unique_id, std::mem::take(&mut spent));
             let grant = session.resource_groups.request(&id, client, item.value, spent, period)?;

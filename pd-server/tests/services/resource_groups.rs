@@ -85,6 +85,32 @@ async fn clients_share_the_tokens_of_their_group() {
     assert_eq!(acquire(&mut client, "batch", 2, 900.0).await, (900.0, 0));
 }
 
+/// TiFlash sends such reports while its grant trickles.
+#[tokio::test]
+async fn a_report_without_a_request_for_tokens_counts_as_spent() {
+    let server = Server::start();
+    server.connect().await;
+    let mut client = Client::connect(server.url()).await.unwrap();
+    add(&mut client, group("batch", 1_000)).await.unwrap();
+    assert_eq!(acquire(&mut client, "batch", 1, 600.0).await, (600.0, 0));
+
+    let report = wire::TokenBucketRequest {
+        resource_group_name: "batch".to_owned(),
+        consumption_since_last_request: Some(wire::Consumption { r_r_u: 590.0, ..Default::default() }),
+        ..Default::default()
+    };
+    let report = wire::TokenBucketsRequest {
+        requests: vec![report],
+        target_request_period_ms: 10_000,
+        client_unique_id: 1,
+    };
+    let mut responses = client.acquire_token_buckets(stream::iter([report])).await.unwrap().into_inner();
+    responses.message().await.unwrap().unwrap();
+
+    let (tokens, trickle_ms) = acquire(&mut client, "batch", 1, 990.0).await;
+    assert!(tokens < 500.0 && trickle_ms > 0, "{tokens} over {trickle_ms} ms");
+}
+
 #[tokio::test]
 async fn consumption_survives_a_restart() {
     let mut server = Server::start();

@@ -305,6 +305,16 @@ impl ResourceGroups {
         true
     }
 
+    /// Counts what a client has spent if it asks for no tokens. TiFlash reports so while its grant trickles.
+    pub fn note_spending(&self, id: &GroupId, client: u64, spent: f64) {
+        let mut groups = self.groups.lock();
+        let Some(bucket) = groups.get_mut(id).and_then(|group| group.bucket.as_mut()) else { return };
+        bucket.note_spending(client, &id.name, spent);
+        if let Some(bucket) = self.service_limits.lock().bucket(id.keyspace_id) {
+            bucket.note_spending(client, &id.name, spent);
+        }
+    }
+
     /// The default group exists in each keyspace from the first request on. Its record is written once it is
     /// changed.
     pub async fn begin_keyspace(&self, keyspace_id: u32) -> Result<(), GroupError> {

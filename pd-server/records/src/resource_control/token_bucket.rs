@@ -74,8 +74,9 @@ struct Client {
     is_throttled: bool,
     /// What the bucket has paid in advance of its next report.
     prepaid: f64,
-    /// What it has spent beyond its grants. It waits for these tokens itself, so the others need not.
-    overdraft: f64,
+    /// What it has reported between two requests, or spent beyond its grants. It waits for the latter itself, so
+    /// the others need not.
+    unpaid: f64,
     /// Granted tokens that have not trickled yet, how many do so per second, and how many it may save.
     trickling: f64,
     speed: f64,
@@ -120,7 +121,6 @@ pub fn grant(
     request: TokenRequest<'_>,
     now: BootTime,
 ) -> Grant {
-    let valid = |tokens: f64| if tokens.is_finite() { tokens.clamp(0.0, TOKENS_MAX) } else { 0.0 };
     let (needed, spent) = (valid(request.needed), valid(request.spent));
     let period_s = request.period.as_secs_f64().clamp(PERIOD_S_MIN, PERIOD_S_MAX);
     let unlimited = Grant { tokens: needed, trickle: Duration::ZERO, burst: group.limits.burst };
@@ -140,6 +140,10 @@ pub fn grant(
     let grant = offer.grant(needed, period_s);
     buckets.into_iter().for_each(|bucket| bucket.record(&key, grant));
     grant
+}
+
+fn valid(tokens: f64) -> f64 {
+    if tokens.is_finite() { tokens.clamp(0.0, TOKENS_MAX) } else { 0.0 }
 }
 
 impl Offer {
@@ -176,6 +180,13 @@ impl TokenBucket {
     /// The saved tokens, less those that are still to trickle.
     pub fn tokens(&self) -> f64 {
         self.saved - self.clients.values().map(|client| client.trickling).sum::<f64>()
+    }
+
+    /// Keeps what a client has reported without asking for tokens, until its next request.
+    pub(crate) fn note_spending(&mut self, client: u64, group: &str, spent: f64) {
+        if let Some(client) = self.clients.get_mut(&(client, group.to_owned())) {
+            client.unpaid += valid(spent);
+        }
     }
 
     /// Changes the limits, and forgives the debts that were made under the old ones.
@@ -226,7 +237,7 @@ impl TokenBucket {
 
     /// Replaces the assumption about a client with what it has really spent.
     fn settle(&mut self, client: Client, spent: f64) -> Client {
-        let owed = client.overdraft + spent;
+        let owed = client.unpaid + spent;
         let paid = owed.min(client.burst + client.speed * client.silent_s);
         self.save(client.prepaid - paid);
         let surprise = (paid - client.usage * client.silent_s) / client.silent_s.max(client.period_s);
@@ -234,7 +245,7 @@ impl TokenBucket {
         Client {
             usage,
             is_throttled: usage >= NEARLY_ALL * client.allowed,
-            overdraft: owed - paid,
+            unpaid: owed - paid,
             prepaid: 0.0,
             silent_s: 0.0,
             ..client

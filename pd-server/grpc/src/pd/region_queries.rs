@@ -10,7 +10,7 @@ use pd_cluster::{Cluster, LeaderSession};
 use pd_front::{Policy, ResponseGuards};
 use pd_kv::redaction;
 use pd_limits::QUERIES_PER_REQUEST;
-use prost::encoding::{DecodeContext, decode_key};
+use prost::encoding::{DecodeContext, decode_key, message, skip_field};
 use prost::{DecodeError, Message};
 use proto::codec::Received;
 use proto::methods::{Method, pd as method};
@@ -242,28 +242,64 @@ pub fn buckets(session: &LeaderSession, region: RegionId, wanted: bool) -> Optio
     Some(kept.as_ref().clone())
 }
 
-/// A request that is decoded only up to the first range beyond the limit, because an empty range takes 2 bytes
-/// in the message and 64 in memory.
-struct BoundedScan(wire::BatchScanRegionsRequest);
+/// A request whose ranges stay encoded, because an empty range takes 2 bytes in the message and 64 in memory.
+struct EncodedScan {
+    request: wire::BatchScanRegionsRequest,
+    ranges: EncodedRanges,
+}
 
-impl Received for BoundedScan {
+/// Decodes one range after the other from the rest of a request.
+#[derive(Clone)]
+struct EncodedRanges(Bytes);
+
+/// The field `ranges` of the request.
+const RANGES_TAG: u32 = 3;
+
+impl Received for EncodedScan {
     fn from_bytes(mut bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut request = wire::BatchScanRegionsRequest::default();
-        while !bytes.is_empty() && request.ranges.len() <= RANGES_MAX {
+        let (mut request, ranges) = (wire::BatchScanRegionsRequest::default(), EncodedRanges(bytes.clone()));
+        let mut count = 0;
+        while !bytes.is_empty() && count <= RANGES_MAX {
             let (tag, wire_type) = decode_key(&mut bytes)?;
-            request.merge_field(tag, wire_type, &mut bytes, DecodeContext::default())?;
+            if tag == RANGES_TAG {
+                skip_field(wire_type, tag, &mut bytes, DecodeContext::default())?;
+                count += 1;
+            } else {
+                request.merge_field(tag, wire_type, &mut bytes, DecodeContext::default())?;
+            }
         }
-        Ok(Self(request))
+        Ok(Self { request, ranges })
+    }
+}
+
+impl EncodedRanges {
+    fn next_range(&mut self) -> PdResult<Option<wire::KeyRange>> {
+        self.decode_next().map_err(|error| PdError::unknown(format!("invalid key range, {error}")))
+    }
+
+    fn decode_next(&mut self) -> Result<Option<wire::KeyRange>, DecodeError> {
+        while !self.0.is_empty() {
+            let (tag, wire_type) = decode_key(&mut self.0)?;
+            if tag == RANGES_TAG {
+                let mut range = wire::KeyRange::default();
+                message::merge(wire_type, &mut range, &mut self.0, DecodeContext::default())?;
+                return Ok(Some(range));
+            }
+            skip_field(wire_type, tag, &mut self.0, DecodeContext::default())?;
+        }
+        Ok(None)
     }
 }
 
 async fn batch_scan_regions(
     call: Call,
-    request: Request<BoundedScan>,
+    request: Request<EncodedScan>,
 ) -> RpcResult<Encoded<wire::BatchScanRegionsResponse>> {
-    let request = request.map(|BoundedScan(request)| request);
+    let ranges = request.get_ref().ranges.clone();
+    let request = request.map(|scan| scan.request);
     let (bytes, mut permit) = (response_bytes(request.get_ref().limit), ScanPermit::new(&call));
-    let response = look_up(&call, bytes, request, |known, request| scan_ranges(known, request, &mut permit));
+    let response =
+        look_up(&call, bytes, request, |known, request| scan_ranges(known, request, ranges, &mut permit));
     let response = response.await?;
     Ok(permit.attach_to(response))
 }
@@ -273,12 +309,11 @@ async fn batch_scan_regions(
 async fn scan_ranges(
     known: RegionSource,
     request: wire::BatchScanRegionsRequest,
+    mut ranges: EncodedRanges,
     permit: &mut ScanPermit<'_>,
 ) -> PdResult<Encoded<wire::BatchScanRegionsResponse>> {
-    check_ranges(&request.ranges)?;
+    let has_keys = check_ranges(ranges.clone()).await?;
     if let Some(first) = known.routes().unreported() {
-        let has_keys =
-            request.ranges.iter().any(|range| range.end_key.is_empty() || range.start_key < range.end_key);
         let mut region = region_to_wire(first);
         // Clients consider a response without a leader damaged.
         region.leader.get_or_insert_default();
@@ -289,7 +324,7 @@ async fn scan_ranges(
     let limit = limit(request.limit);
     let (mut regions, mut encoder, mut count) = (Vec::new(), RegionEncoder::default(), 0);
     let (mut last, mut scans) = (None::<(RegionId, Bytes)>, 0);
-    for range in &request.ranges {
+    while let Some(range) = ranges.next_range()? {
         let left = limit - count;
         if left == 0 {
             break;
@@ -300,7 +335,7 @@ async fn scan_ranges(
         let asked = left + usize::from(again.is_some());
         let found = known.routes().reported().scan_refs(&range.start_key, &range.end_key, asked);
         if request.contain_all_key_range
-            && let Some(hole) = hole(found.covered(), range, found.len() < asked)
+            && let Some(hole) = hole(found.covered(), &range, found.len() < asked)
         {
             let kind = ErrorType::RegionsNotContainAllKeyRange;
             let text = format!("no region is known at key {}", redaction::key(&hole));
@@ -327,22 +362,26 @@ async fn scan_ranges(
     Ok(Encoded::of_parts([regions]))
 }
 
-fn check_ranges(ranges: &[wire::KeyRange]) -> PdResult<()> {
-    if ranges.len() > RANGES_MAX {
-        return Err(PdError::unknown(format!("the call exceeds the limit of {RANGES_MAX} key ranges")));
-    }
-    let mut end: Option<&Bytes> = None;
-    for range in ranges {
+/// Returns whether any of the ranges has keys.
+async fn check_ranges(mut ranges: EncodedRanges) -> PdResult<bool> {
+    let (mut end, mut count, mut has_keys) = (None::<Bytes>, 0, false);
+    while let Some(range) = ranges.next_range()? {
+        if count == RANGES_MAX {
+            return Err(PdError::unknown(format!("the call exceeds the limit of {RANGES_MAX} key ranges")));
+        }
         if !range.end_key.is_empty() && range.start_key > range.end_key {
             return Err(PdError::unknown("invalid key range, start key > end key"));
         }
         // An empty end key is the end of the key space, so no range can follow.
-        if end.is_some_and(|end| end.is_empty() || range.start_key < *end) {
+        if end.is_some_and(|end| end.is_empty() || range.start_key < end) {
             return Err(PdError::unknown("invalid key range, ranges overlapped"));
         }
-        end = Some(&range.end_key);
+
+        has_keys |= range.end_key.is_empty() || range.start_key < range.end_key;
+        end = Some(range.end_key);
+        pause(&mut count, REGIONS_PER_TURN).await;
     }
-    Ok(())
+    Ok(has_keys)
 }
 
 /// The first key of a range that no Region covers. If the limit ended the scan (`complete` is false), the
@@ -364,9 +403,10 @@ fn hole(found: impl Iterator<Item = KeyRange>, range: &wire::KeyRange, complete:
 
 #[cfg(test)]
 mod tests {
-    use proto::pdpb::{KeyRange, QueryRegionRequest};
+    use prost::Message;
+    use proto::pdpb::{BatchScanRegionsRequest, KeyRange, QueryRegionRequest};
 
-    use super::{BoundedScan, QUERIES_MAX, RANGES_MAX, Received, check_query, check_ranges};
+    use super::{EncodedScan, QUERIES_MAX, Received, check_query, check_ranges};
 
     fn range(start: &str, end: &str) -> KeyRange {
         KeyRange { start_key: start.to_owned().into(), end_key: end.to_owned().into() }
@@ -389,26 +429,25 @@ mod tests {
         assert!(check_query(&with_keys(ids(QUERIES_MAX - 1))).is_err());
     }
 
-    #[test]
-    fn a_message_of_empty_ranges_is_decoded_only_up_to_the_limit() {
-        const EMPTY_RANGE: [u8; 2] = [3 << 3 | 2, 0];
-        let request = BoundedScan::from_bytes(EMPTY_RANGE.repeat(2 * RANGES_MAX).into()).unwrap().0;
-        assert_eq!(request.ranges.len(), RANGES_MAX + 1);
-        let rejected = check_ranges(&request.ranges);
-        assert!(matches!(rejected, Err(super::PdError::Header(_, text)) if text.contains("limit")));
+    async fn check(ranges: &[KeyRange]) -> Option<bool> {
+        let request = BatchScanRegionsRequest { ranges: ranges.to_vec(), limit: 7, ..Default::default() };
+        let scan = EncodedScan::from_bytes(request.encode_to_vec().into()).unwrap();
+        assert_eq!((scan.request.limit, scan.request.ranges.len()), (7, 0), "no range is decoded in advance");
+        check_ranges(scan.ranges).await.ok()
     }
 
-    #[test]
-    fn ranges_are_in_order_and_apart() {
-        assert!(check_ranges(&[range("a", "b"), range("b", "c"), range("d", "")]).is_ok());
-        assert!(check_ranges(&[range("", "")]).is_ok());
+    #[tokio::test]
+    async fn ranges_are_in_order_and_apart() {
+        assert_eq!(check(&[range("a", "b"), range("b", "c"), range("d", "")]).await, Some(true));
+        assert_eq!(check(&[range("", "")]).await, Some(true));
+        assert_eq!(check(&[range("a", "a")]).await, Some(false));
         for wrong in [
             vec![range("b", "a")],
             vec![range("a", "c"), range("b", "d")],
             vec![range("c", "d"), range("a", "b")],
             vec![range("a", ""), range("b", "c")],
         ] {
-            assert!(check_ranges(&wrong).is_err(), "{wrong:?}");
+            assert_eq!(check(&wrong).await, None, "{wrong:?}");
         }
     }
 

@@ -77,6 +77,8 @@ limits! {
     small_responses: Budget::of_bytes("small-answers", 4 * UNREAD_BYTES_MAX),
     /// Responses that can need hundreds of MiB until they are read. Their clients cannot ask for parts.
     huge_responses: Budget::of_permits("huge-answers", 1),
+    /// The same for the hot Region history, so that its small queries do not hold up a scan.
+    history_responses: Budget::of_permits("history-answers", 1),
     v1_responses: Budget::of_permits("v1-answers", LONG_RESPONSES_MAX),
     v2_responses: Budget::of_permits("v2-answers", LONG_RESPONSES_MAX),
     page_responses: Budget::of_permits("page-answers", LONG_RESPONSES_MAX),

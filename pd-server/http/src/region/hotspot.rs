@@ -128,7 +128,7 @@ async fn history(
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let days = replicated_config.now().schedule.hot_regions_reserved_days;
     // The read goes on if the client gives up, and keeps its permit.
-    let permit = context.limits().huge_responses.take(1).await;
+    let permit = context.limits().history_responses.take(1).await;
     let read = move || {
         let found = Some(history.read(&filter, days)).filter(|found| !found.is_empty());
         (json::ok(&HotHistoryView { history_hot_region: found }), permit)

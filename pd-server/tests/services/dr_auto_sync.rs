@@ -128,6 +128,20 @@ async fn sync_waits_for_a_region_that_falls_behind_again_but_not_for_one_outside
 }
 
 #[tokio::test]
+async fn no_region_counts_as_synchronized_if_the_second_data_centre_is_mistyped() {
+    let server = Server::start();
+    let mut stores = TwoDataCentres::start(server.connect().await).await;
+    let sites = json!({"label-key": "dc", "primary": "a", "dr": "typo"});
+    let config = json!({"replication-mode": "dr-auto-sync", "dr-auto-sync": sites});
+    assert_eq!(server.http_json("POST", CONFIG, &config).await.0, 200);
+    stores.reach(&[1], DrAutoSyncState::SyncRecover).await;
+    stores.confirm_until(&server, &[1, 2, 3, 9], "regions_outside_dr", json!(1)).await;
+
+    let status = shown(&server).await;
+    assert_eq!((&status["state"], &status["synced_regions"]), (&json!("sync_recover"), &Value::Null));
+}
+
+#[tokio::test]
 async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     let server = Server::start();
     let mut stores = TwoDataCentres::start(server.connect().await).await;

@@ -231,15 +231,21 @@ impl DrAutoSync {
         *self.confirmations.lock() = Confirmations { state_id, ..Confirmations::default() };
     }
 
-    /// Counts the Regions that have yet to confirm the current state.
+    /// Counts the Regions that have yet to confirm the current state. If none is in both sites, all count.
     fn count_awaited(&self, serving: &Serving, census: &SiteCensus) -> usize {
-        let (mut awaited, mut first) = (0, None);
+        let (mut awaited, mut first, mut is_any_in_both) = (0, None, false);
         serving.visit_in_both_sites(|region| {
+            is_any_in_both = true;
             if !self.confirmations.lock().has(region) {
                 awaited += 1;
                 first.get_or_insert_with(|| region.start_key());
             }
         });
+        // `sync` would protect nothing, and would hide a mistyped data centre from those who read only the state.
+        if !is_any_in_both {
+            return usize::MAX;
+        }
+
         let mut confirmations = self.confirmations.lock();
         match first {
             _ if census.holes > 0 => {}

@@ -104,7 +104,7 @@ fn lag(status: &DrStatus) -> Option<(String, &'static str)> {
         }
         DrState::SyncRecover => {
             let (done, all) = (status.recovered_regions, count(status.all_regions as u64, "region"));
-            (format!("the data centres are synchronizing: {done} of {all} are in both"), "pd-ctl store")
+            (format!("the data centres are synchronizing: {done} of {all} are done"), "pd-ctl store")
         }
     })
 }

@@ -96,10 +96,10 @@ fn write_dr_auto_sync(out: &mut Families, cluster: &Cluster) {
     let id = status.as_ref().map_or(0, |status| status.state_id);
     out.gauge("pd_replication_dr_state_id", "ID of the state of DR Auto-Sync.", id as f64);
     let recovered = status.as_ref().map_or(0, |status| status.recovered_regions);
-    let help = "In sync_recover: Regions whose data is in both data centres.";
+    let help = "In sync_recover: Regions that need not catch up any more.";
     out.gauge("pd_replication_dr_recovered_region", help, recovered as f64);
     let progress = status.and_then(|status| status.recover_progress()).unwrap_or(0.0);
-    let help = "In sync_recover: part of the Regions whose data is in both data centres.";
+    let help = "In sync_recover: part of the Regions that need not catch up any more.";
     out.gauge("pd_replication_dr_recover_progress", help, progress);
 }
 

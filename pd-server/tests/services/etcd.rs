@@ -227,14 +227,14 @@ pub async fn watch(channel: Channel, asked: WatchCreateRequest) -> Streaming<Wat
     watch_stream(channel, asked).await.1
 }
 
-/// Opens a stream with one watch. The stream stays open when the sender of further requests is dropped.
+/// Opens a stream with one watch.
 pub async fn watch_stream(
     channel: Channel,
     asked: WatchCreateRequest,
 ) -> (mpsc::UnboundedSender<RequestUnion>, Streaming<WatchResponse>) {
     let (sender, requests) = mpsc::unbounded_channel();
     sender.send(RequestUnion::CreateRequest(asked)).unwrap();
-    let requests = UnboundedReceiverStream::new(requests).chain(tokio_stream::pending());
+    let requests = UnboundedReceiverStream::new(requests);
     let requests = requests.map(|request| WatchRequest { request_union: Some(request) });
     let mut responses = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
     assert!(next(&mut responses).await.created);
@@ -262,6 +262,19 @@ pub async fn attach(channel: &Channel, lease: i64, keys: impl Iterator<Item = St
 
 pub async fn next(responses: &mut Streaming<WatchResponse>) -> WatchResponse {
     timeout(TIMEOUT, responses.next()).await.unwrap().unwrap().unwrap()
+}
+
+#[tokio::test]
+async fn a_watch_continues_after_the_last_request_of_its_client() {
+    let server = Server::start();
+    let channel = server.channel().await;
+    let (requests, mut responses) =
+        watch_stream(channel.clone(), WatchCreateRequest { key: "k".into(), ..Default::default() }).await;
+    drop(requests);
+    for value in ["1", "2"] {
+        KvClient::new(channel.clone()).put(put("k", value)).await.unwrap();
+        assert_eq!(next(&mut responses).await.events.len(), 1);
+    }
 }
 
 #[tokio::test]

@@ -173,6 +173,9 @@ impl Forwarder {
             Some(_) | None => None,
         };
         let permit = context.limits().forwarded_calls.try_take(1).map_err(|over| {
+            if errors::apply_to(rpc.path) {
+                return errors::too_many_requests();
+            }
             let text = format!(
                 "this member is already forwarding {} calls{}; ask the leader",
                 over.max,

@@ -43,6 +43,10 @@ pub fn leader_failed() -> Status {
     Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure")
 }
 
+pub fn too_many_requests() -> Status {
+    Status::resource_exhausted("etcdserver: too many requests")
+}
+
 pub fn stopped() -> Status {
     Status::unavailable("etcdserver: server stopped")
 }
@@ -80,7 +84,7 @@ pub fn of_state(error: KvError) -> Status {
         error if error.is_leadership_lost() => leader_changed(error),
         KvError::Propose(ProposeError::Busy(
             Busy::InboxFull | Busy::ReadsFull | Busy::Unapplied | Busy::Uncommitted,
-        )) => Status::resource_exhausted("etcdserver: too many requests"),
+        )) => too_many_requests(),
         KvError::Propose(_) | KvError::Fenced { .. } | KvError::Behind => {
             Status::unavailable(format!("etcdserver: {error}"))
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
-use futures::stream::{self, FuturesUnordered, StreamExt};
+use futures::stream::{self, Fuse, FuturesUnordered, StreamExt};
 use pd_front::ResponseGuards;
 use pd_kv::state::{Event, EventKind, KeyRange, KvError, Revision, Watch, WatchBatch, WatchPosition};
 use pd_limits::{Memory, WATCHES_PER_CALL_MAX};
@@ -56,7 +56,7 @@ async fn watch(call: Call, request: Request<Streaming<WatchRequest>>) -> RpcResu
     let stream = WatchStream {
         pd: Arc::clone(&call.services().pd),
         reader: EventReader::new(call, memory.clone()),
-        requests: PollOnWake::new(request.into_inner()),
+        requests: PollOnWake::new(request.into_inner()).fuse(),
         progress: interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL),
         progress_asked: false,
         open: BTreeMap::new(),
@@ -69,7 +69,7 @@ async fn watch(call: Call, request: Request<Streaming<WatchRequest>>) -> RpcResu
         let (mut stream, mut leaderless) = state?;
         // This also ends a stream whose read of events waits for a hung disk.
         let response = tokio::select! {
-            response = stream.next() => response?,
+            response = stream.next() => response,
             () = &mut leaderless => Err(errors::no_leader(())),
         };
         // The stream ends after an error.
@@ -83,7 +83,7 @@ async fn watch(call: Call, request: Request<Streaming<WatchRequest>>) -> RpcResu
 struct WatchStream {
     pd: Arc<Pd>,
     reader: EventReader,
-    requests: PollOnWake<Streaming<WatchRequest>>,
+    requests: Fuse<PollOnWake<Streaming<WatchRequest>>>,
     progress: Interval,
     /// The client has asked for the progress of all watches, and has no response yet.
     progress_asked: bool,
@@ -130,28 +130,20 @@ struct ReadyWatch {
 }
 
 impl WatchStream {
-    /// The next response. `None` once the client has ended its requests.
-    async fn next(&mut self) -> Option<Result<WatchResponse, Status>> {
+    /// The next response. As in etcd, the watches continue after the client's last request.
+    async fn next(&mut self) -> Result<WatchResponse, Status> {
         loop {
             if let Some(response) = self.responses.pop_front() {
-                return Some(Ok(response));
+                return Ok(response);
             }
             let progress_pause = OptionFuture::from(self.progress_asked.then(|| sleep(PROGRESS_PAUSE)));
             tokio::select! {
-                request = self.requests.next() => match request? {
-                    Ok(request) => {
-                        if let Err(status) = self.reader.call().throttle(1).await {
-                            return Some(Err(status));
-                        }
-                        self.handle(request);
-                    }
-                    Err(status) => return Some(Err(status)),
-                },
-                Some(ready) = self.waiting.next() => {
-                    if let Err(status) = self.read(ready).await {
-                        return Some(Err(status));
-                    }
+                Some(request) = self.requests.next() => {
+                    let request = request?;
+                    self.reader.call().throttle(1).await?;
+                    self.handle(request);
                 }
+                Some(ready) = self.waiting.next() => self.read(ready).await?,
                 _ = self.progress.tick() => self.notify_progress(),
                 Some(()) = progress_pause => {}
             }

@@ -48,10 +48,7 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
 
         ("gRPC message", Bytes(MESSAGE_BYTES_MAX), Any, "rejected"),
         ("`BatchScanRegions`; `StoreHeartbeat` during unsafe recovery", Bytes(LIST_MESSAGE_BYTES_MAX), Any, "rejected"),
-        ("incomplete message that does not count", Bytes(LARGE_MESSAGE_BYTES), Any, "counts in full"),
         ("incomplete messages", Bytes(INCOMPLETE_BYTES_MAX), Total(&limits.incomplete_messages), exhausted),
-        ("HTTP/2 receive window of a call", Bytes(STREAM_WINDOW_BYTES as usize), Any, "the client waits"),
-        ("HTTP/2 receive window", Bytes(CONNECTION_WINDOW_BYTES as usize), Any, "the client waits"),
         ("concurrent gRPC calls", Count(CALLS_MAX as usize), Any, "wait in the client"),
         ("calls being forwarded to the leader", Any, Total(&limits.forwarded_calls), exhausted),
 
@@ -59,10 +56,8 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("watches per client address", Any, Count(WATCHES_PER_ADDRESS_MAX), exhausted),
         ("watches per etcd stream", Count(WATCHES_PER_CALL_MAX), Any, "cancelled with a reason"),
 
-        ("response that does not count", Bytes(UNCOUNTED_RESPONSE_BYTES), Any, "counts as small"),
-        ("small response", Bytes(SMALL_RESPONSE_BYTES), Any, "counts as large"),
-        ("unread large gRPC responses", Bytes(UNREAD_BYTES_MAX), Total(&limits.large_responses), "wait"),
-        ("unread small gRPC responses", Bytes(UNREAD_BYTES_MAX), Total(&limits.small_responses), "wait"),
+        ("unread gRPC responses over 64 KiB", Bytes(UNREAD_BYTES_MAX), Total(&limits.large_responses), "wait"),
+        ("smaller unread gRPC responses", Bytes(UNREAD_BYTES_MAX), Total(&limits.small_responses), "wait"),
         ("scans of over 100,000 Regions", Any, Total(&limits.huge_responses), "wait"),
         ("responses with hot Region history", Any, Total(&limits.history_responses), "wait"),
         ("wait for response memory", Time(MEMORY_WITHIN), Any, exhausted),
@@ -74,10 +69,6 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("other requests under `/pd/api/v2` and `/dashboard`", Any, Total(&limits.v2_requests), "wait until they time out"),
         ("duration of a read under `/pd/api/v2`, except forecasts and `ok-to-stop`", Any, Time(QUICK_REQUEST_MAX), "`BUSY`"),
         ("duration of a write under `/pd/api/v2`", Any, Time(SLOW_REQUEST_MAX), "`BUSY`"),
-
-        ("requests queued for the planner", Any, Count(PLANNER_REQUESTS_MAX), "wait"),
-        ("Region heartbeat batches queued for the planner", Any, Count(HEARTBEAT_BATCHES_MAX), "the streams wait"),
-        ("Regions with a queued heartbeat", Count(HEARTBEATS_KEPT_MAX), Any, "the store waits"),
 
         ("reads of long key ranges", Any, Total(&limits.long_reads), "wait"),
         ("passes over many Regions", Any, Total(&limits.region_passes), "wait"),
@@ -95,7 +86,6 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("keys and values in a sorted read", Bytes(SORTED_BYTES_MAX), Any, exhausted),
         ("one revision on a watch with previous values", Bytes(REVISION_BYTES_MAX), Any, "`compacted`: read the keys again"),
         ("bucket reports", Any, Bytes(BUCKETS_BYTES_MAX), "new reports are ignored"),
-        ("changed Regions that a follower reads in one call", Bytes(REGION_CHANGES_BYTES_MAX), Any, "the follower asks again"),
     ]
 }
 

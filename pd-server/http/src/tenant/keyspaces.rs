@@ -212,6 +212,7 @@ fn rejected(error: &KeyspaceError) -> Response<Body> {
         KeyspaceError::NotFound
         | KeyspaceError::Exists
         | KeyspaceError::BadName(_)
+        | KeyspaceError::LongName(_)
         | KeyspaceError::State { .. }
         | KeyspaceError::Broken { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         KeyspaceError::BadId(_)

@@ -185,7 +185,10 @@ impl Keyspaces {
 
 fn check_name(name: &str) -> Result<(), KeyspaceError> {
     let good = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(good) {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(KeyspaceError::LongName(NAME_BYTES_MAX));
+    }
+    if !name.is_empty() && name.bytes().all(good) {
         return Ok(());
     }
     // Enough to recognise the name.
@@ -212,6 +215,6 @@ mod tests {
         for bad in ["", "bad name!", "é", "a/b"] {
             assert_eq!(check_name(bad), Err(KeyspaceError::BadName(bad.into())), "{bad}");
         }
-        assert!(check_name(&"x".repeat(257)).unwrap_err().to_string().len() < 200);
+        assert_eq!(check_name(&"x".repeat(257)), Err(KeyspaceError::LongName(256)));
     }
 }

@@ -31,6 +31,8 @@ pub enum KeyspaceError {
     Exists,
     #[error("illegal keyspace name {0}, should contain only alphanumerical and underline")]
     BadName(String),
+    #[error("illegal keyspace name, should have at most {0} bytes")]
+    LongName(usize),
     #[error("illegal keyspace id {0}, should have at most 24 bits")]
     BadId(u32),
     #[error("[PD:keyspace:ErrModifyDefaultKeyspace]cannot modify default keyspace's state")]

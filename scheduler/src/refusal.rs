@@ -55,6 +55,8 @@ pub enum Refusal {
     SchedulerPaused { scheduler: SchedulerName, left_ms: u64 },
     #[error("the {checker} checker is paused for {} more", Lasting(*left_ms))]
     CheckerPaused { checker: CheckerName, left_ms: u64 },
+    #[error("the PD leader is new, so it balances sizes and leaders only in {}, when all regions have reported their load", Lasting(*left_ms))]
+    LoadUnknown { left_ms: u64 },
     /// The balance waits until all routes are known.
     #[error("not all routes are known yet: store {store} reports {reported} replicas, {known} are known")]
     NotPrepared {
@@ -360,7 +362,7 @@ refusal_kinds! {
     IgnoredTransfer SpecialUse LeadersEvicted StoreSlow NetworkSlow LeadersRejected LeadersGranted Exclusive RuleForbids
     TooFewStores BreaksRules LabelForbids SharesLocation LowSpace Snapshots PendingPeers MovesInFlight StoreLimit
     PeerUnhealthy NotVoter WitnessInterval RecentlyScattered NoTarget NoLeaderTarget TooFewHealthy TimesOut Full
-    BadRequest Shadow StoreHeld DiskReserve KeepsCrashing ScatterQueued
+    BadRequest Shadow StoreHeld DiskReserve KeepsCrashing ScatterQueued LoadUnknown
 }
 
 impl Refusal {

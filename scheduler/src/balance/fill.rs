@@ -18,7 +18,7 @@ use crate::operator::Cause;
 use crate::rules::{ResolvedList, ResolvedRule};
 
 /// Moves per plan. This limits the time to compute a plan. A larger change takes several plans.
-const PLAN_MOVES_MAX: usize = 512;
+pub(super) const PLAN_MOVES_MAX: usize = 512;
 /// Moves per plan with [`PlanSize::Large`].
 const LARGE_PLAN_MOVES_MAX: usize = 64 * PLAN_MOVES_MAX;
 /// A large plan takes about one in this many bytes from a store, at most. A plan moves each Region only once,
@@ -95,11 +95,11 @@ pub(crate) fn plan_sizes(
     let mut moves = Vec::new();
     for bins in bins {
         let Some(first) = bins.first().map(|bin| bin.store) else { continue };
-        let (planned, is_full) = plan_pool(&mut fill, bins, size, continued.contains(&first));
+        let (planned, is_full) = plan_pool(&mut fill, bins.clone(), size, continued.contains(&first));
         if is_full {
             unfinished.insert(first);
         }
-        moves.extend(planned);
+        moves.extend(if planned.is_empty() { fill.spread_tiny(&bins) } else { planned });
     }
     moves
 }
@@ -242,7 +242,7 @@ impl<'a> Fill<'a> {
         Some((slot, Move { with_leader: true, ..chosen }))
     }
 
-    fn best_from<'b>(
+    pub(super) fn best_from<'b>(
         &self,
         source: &Bin,
         sinks: &(impl Iterator<Item = &'b Bin> + Clone),

@@ -25,6 +25,7 @@ mod merit;
 mod polish;
 mod tables;
 mod targets;
+mod tiny;
 mod water_filling;
 mod worth;
 

@@ -170,7 +170,9 @@ impl Targets {
             cluster.virtual_weight_kib(store) as f64 > most
         };
         let known = cluster.stores.get(store).filter(|store| !is_set_aside(store));
-        known.is_some_and(|known| self.goal(store).is_some_and(is_above) || !cluster.has_room(known, 0))
+        let is_full =
+            |known| cluster.lasting_cap_kib(known).is_some_and(|cap| cluster.virtual_weight_kib(store) > cap);
+        known.is_some_and(|known| self.goal(store).is_some_and(is_above) || is_full(known))
     }
 
     /// The stores that share load, with their capacities. Load that follows the leaders is shared by the
@@ -237,7 +239,7 @@ impl Targets {
     pub fn exclusion(&self, cluster: &Cluster, store: &Store) -> Option<Refusal> {
         let (id, slot) = (store.meta.id, cluster.index.slot_of(store.meta.id)?);
         let lacked = |rule: &ResolvedRule| {
-            let lacks = rule.allows(slot) && rule.has_locations() && rule.location(slot).widest().is_empty();
+            let lacks = rule.allows(slot) && rule.spreads && rule.location(slot).widest().is_empty();
             lacks.then(|| Refusal::LacksLabel { store: id, label: rule.label(0) })
         };
         let allowed = store.check_general_use().and_then(|()| cluster.check_rules(store, &TargetRole::ALL));
@@ -290,9 +292,7 @@ impl Basis {
                 stays: stays && !is_set_aside(store),
                 region_weight: store.weights.region,
                 leader_weight: if has_leaders { store.weights.leader } else { Weight(0) },
-                // The balance tolerates a store above its target within the band. The disk must not be too
-                // full even then.
-                disk_kib: cluster.disk_cap_kib(store).map_or(u64::MAX, below_band),
+                disk_kib: disk_kib(cluster, store),
             })
         });
         Basis {
@@ -353,6 +353,15 @@ impl Participant {
         let is_ample = below_band(self.disk_kib.min(other.disk_kib)) > target_kib;
         key(self) == key(other) && (is_ample || is_same_room || is_close(self.disk_kib, other.disk_kib))
     }
+}
+
+/// The most data that a store should hold. It gets more only if its last report has room, but keeps what it
+/// has unless the lack of room has lasted.
+fn disk_kib(cluster: &Cluster, store: &Store) -> u64 {
+    // The balance tolerates a store above its target within the band. The disk must not be too full even then.
+    let [present, lasting] = [cluster.disk_cap_kib(store), cluster.lasting_cap_kib(store)]
+        .map(|cap| cap.map_or(u64::MAX, below_band));
+    cluster.virtual_weight_kib(store.meta.id).clamp(present, lasting)
 }
 
 /// True for a store in service that the label `specialUse` keeps out of the balance of sizes.
@@ -454,7 +463,7 @@ fn domains_of(list: &ResolvedList, rule: &ResolvedRule, basis: &Basis) -> Vec<Ve
             domains.entry(rule.location(stores[*at].slot).prefix(labels)).or_default().push(*at);
         }
         // Stores without the widest label can still be apart by a narrower one.
-        if labels == 1 && replicas > 1 && basis.spreads_replicas {
+        if labels == 1 && replicas > 1 && rule.spreads && basis.spreads_replicas {
             let stays = |domain: &[usize]| domain.iter().any(|at| stores[*at].stays);
             let known =
                 domains.iter().filter(|(location, domain)| is_known(location) && stays(domain)).count();

@@ -10,9 +10,9 @@ pub(crate) use sweep::{CHANGED_MAX, SWEEP_STEP_MS, Sweep};
 
 use smallvec::SmallVec;
 
-use crate::cluster::{CheckerName, Cluster, Opening, Vacancy};
+use crate::cluster::{CheckerName, Cluster, Opening, Urgency, Vacancy, comes_nearer};
 use crate::config::Config;
-use crate::model::{Peer, PeerId, RegionView, Time};
+use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::operator::Cause;
 use crate::placement::RegionFit;
 use crate::refusal::Refusal;
@@ -163,8 +163,11 @@ pub(crate) fn next_fix(region: &RegionView, cluster: &Cluster, now: Time) -> Opt
 /// repairs that belong to no rule. They may start if the first one has to wait, so a rule that too few stores
 /// match stops no other. The removal of damaged replicas comes first, and the split at labels last.
 pub(crate) fn next_fixes(region: &RegionView, cluster: &Cluster, now: Time) -> SmallVec<[PlacementFix; 2]> {
-    let fit = cluster.fit(region, &[], now);
-    let mut next = if fit.is_satisfied() { SmallVec::new() } else { repairs(region, &fit, cluster) };
+    fixes_of(region, &cluster.fit(region, &[], now), cluster)
+}
+
+fn fixes_of(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<[PlacementFix; 2]> {
+    let mut next = if fit.is_satisfied() { SmallVec::new() } else { repairs(region, fit, cluster) };
     if !fit.is_joint() {
         next.insert_many(0, cluster.damage.peers(&region.meta).map(PlacementFix::RemoveDamaged));
     }
@@ -177,7 +180,13 @@ pub(crate) fn next_fixes(region: &RegionView, cluster: &Cluster, now: Time) -> S
 }
 
 fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<[PlacementFix; 2]> {
-    let all = fixes(fit, &cluster.config);
+    let mut all = fixes(fit, &cluster.config);
+    for fix in &mut all {
+        // A learner that another move has left behind may be in the wrong location for a drain.
+        if let PlacementFix::Replace { old, cause: Cause::ReplaceOfflinePeer, learner, rule } = fix {
+            learner.take_if(|learner| crowds_voters(region, cluster, *rule, [old.store, learner.store]));
+        }
+    }
     let is_on = |fix: &&PlacementFix| fix.switched_off(&cluster.config).is_none();
     let mut next: SmallVec<[PlacementFix; 2]> = SmallVec::new();
     for fix in all.iter().filter(is_on) {
@@ -200,13 +209,23 @@ fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<
     next
 }
 
+/// True if a voter of the nth rule comes nearer to another one when it moves between these stores.
+fn crowds_voters(region: &RegionView, cluster: &Cluster, nth: usize, ends: [StoreId; 2]) -> bool {
+    let (index, rule) = (&cluster.index, cluster.rules_of(region).rules.get(nth));
+    let voters = region.meta.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+    let voters = voters.filter_map(|peer| index.slot_of(peer.store));
+    let ends = index.slot_of(ends[0]).zip(index.slot_of(ends[1]));
+    rule.zip(ends).is_some_and(|(rule, ends)| comes_nearer(rule, voters, ends).is_some())
+}
+
 /// Like `next_fixes`, and adds the Region to the queue of unhealthy Regions or removes it from there.
 pub(crate) fn recheck(region: &RegionView, cluster: &mut Cluster, now: Time) -> SmallVec<[PlacementFix; 2]> {
-    let fixes = next_fixes(region, cluster, now);
+    let fit = cluster.fit(region, &[], now);
+    let fixes = fixes_of(region, &fit, cluster);
     if fixes.is_empty() {
         cluster.unhealthy.remove(region.meta.id);
     } else {
-        cluster.unhealthy.insert(region.meta.id);
+        cluster.unhealthy.insert(region.meta.id, Urgency::of(&fit));
     }
     fixes
 }

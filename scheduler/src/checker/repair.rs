@@ -5,13 +5,13 @@ use smallvec::SmallVec;
 use super::sender::{order_for_senders, relieve_sender};
 use super::{PlacementFix, recheck};
 use crate::cluster::{
-    Cluster, LastResort, Opening, choose_any_leader, choose_fitting_leader, choose_next_leader, choose_store,
-    is_good_leader, may_lead, may_take_as, substitutes,
+    Cluster, LastResort, Opening, Side, Urgency, choose_any_leader, choose_fitting_leader,
+    choose_next_leader, choose_store, is_good_leader, may_lead, may_take_as, substitutes,
 };
 use crate::effect::SplitPolicy;
 use crate::explain::Subject;
 use crate::index::{Slot, flag};
-use crate::model::{Peer, PeerId, PeerRole, RegionId, RegionView, Time};
+use crate::model::{Peer, PeerId, PeerRole, RegionView, Time};
 use crate::operator::build::{self, IncomingPeer};
 use crate::operator::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, guard};
 use crate::refusal::Refusal;
@@ -28,27 +28,30 @@ pub(crate) fn check_region(control: &mut OperatorController, now: Time, slot: Sl
     repair_or_note(control, now, slot, &view, fixes);
 }
 
-/// Tries to repair the next `count` unhealthy Regions.
+/// Tries to repair the next `count` unhealthy Regions of each urgency, the most urgent first.
 pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: usize) {
-    let turn: Vec<RegionId> = control.cluster.unhealthy.turn().take(count).collect();
-    let mut ordered = turn.clone();
-    order_for_senders(&control.cluster, &mut ordered);
-    // The queue moves on by its own order, so that no Region is left out for good.
-    for (position, region) in turn.into_iter().zip(ordered) {
-        let Some(slot) = control.cluster.index.find(region) else {
-            control.cluster.unhealthy.remove(region);
-            continue;
-        };
-        if control.cluster.index.counters(slot).has(flag::OPERATOR) {
-            continue;
+    for (urgency, turn) in control.cluster.unhealthy.turns(count) {
+        let mut ordered = turn.clone();
+        if urgency == Urgency::Routine {
+            order_for_senders(&control.cluster, &mut ordered);
         }
-        if let Err(refusal) = control.may_start(OperatorKind::Replica) {
-            control.cluster.unhealthy.continue_with(position);
-            control.notes.refused(Subject::Region(region), refusal, now);
-            return;
+        // The queue moves on by its own order, so that no Region is left out for good.
+        for (position, region) in turn.into_iter().zip(ordered) {
+            let Some(slot) = control.cluster.index.find(region) else {
+                control.cluster.unhealthy.remove(region);
+                continue;
+            };
+            if control.cluster.index.counters(slot).has(flag::OPERATOR) {
+                continue;
+            }
+            if let Err(refusal) = control.may_start(OperatorKind::Replica) {
+                control.cluster.unhealthy.continue_with(urgency, position);
+                control.notes.refused(Subject::Region(region), refusal, now);
+                return;
+            }
+            control.cluster.unhealthy.continue_after(urgency, position);
+            check_region(control, now, slot);
         }
-        control.cluster.unhealthy.continue_after(position);
-        check_region(control, now, slot);
     }
 }
 
@@ -103,7 +106,7 @@ fn repair_or_note(
     }
     if let Some(refusal) = first {
         if is_stuck && control.cluster.rules.are_written() {
-            control.cluster.unhealthy.set_stuck(view.meta.id);
+            control.cluster.unhealthy.insert(view.meta.id, Urgency::Stuck);
         }
         control.notes.refused(Subject::Region(view.meta.id), refusal, now);
     }
@@ -124,9 +127,17 @@ fn repair(
     }
     fix.check_allowed(&control.cluster, now)?;
     control.cluster.check_majority(view, now)?;
-    let (cause, steps) = steps_of(fix, &control.cluster, now, slot, view, stores)?;
-    control.start(now, slot, view, OperatorPlan::new(cause, steps))?;
-    Ok(())
+
+    let urgency = control.cluster.unhealthy.urgency(view.meta.id).unwrap_or(Urgency::Routine);
+    let (cause, steps) = steps_of(fix, &control.cluster, now, slot, view, stores).inspect_err(|_| {
+        stores.iter().for_each(|refusal| control.cluster.claims.note(Side::Receives, refusal, urgency, now));
+    })?;
+    let started = control.start(now, slot, view, OperatorPlan::new(cause, steps));
+    // The receiver was chosen because it is free.
+    if let Err(refusal @ Refusal::MovesInFlight { .. }) = &started {
+        control.cluster.claims.note(Side::Sends, refusal, urgency, now);
+    }
+    started.map(drop)
 }
 
 /// The steps of a fix. A new peer still has ID 0. The reasons of stores that refuse the new peer are added to

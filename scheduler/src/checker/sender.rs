@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::cluster::{
     Cluster, SchedulerName, Store, check_has_leaders, check_senders, may_give_leader, may_lead, sends_little,
 };
-use crate::index::{Slot, flag};
+use crate::index::Slot;
 use crate::model::{Peer, PeerRole, RegionId, RegionView, StoreHealth, StoreId, StoreState, Time};
 use crate::operator::Step;
 
@@ -23,14 +23,7 @@ pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
     let index = &cluster.index;
     let stores = |slot| index.replicas(slot).into_iter().map(|(store, _)| index.store_id(store));
     let is_leaving = |id| cluster.stores.get(id).is_some_and(|store| store.state() == StoreState::Offline);
-    let drained = |region: &RegionId| {
-        let slot = index.find(*region).filter(|_| !cluster.unhealthy.is_stuck(*region))?;
-        let counters = index.counters(slot);
-        let lacks_replicas = stores(slot).count() < cluster.rules.list_at(&index.start_key(slot)).replicas;
-        let is_urgent =
-            (counters.has(flag::UNHEALTHY_PEERS) || lacks_replicas) && !counters.has(flag::OPERATOR);
-        (!is_urgent && stores(slot).any(is_leaving)).then_some(slot)
-    };
+    let drained = |region: &RegionId| index.find(*region).filter(|slot| stores(*slot).any(is_leaving));
     let mut slots: Vec<_> = turn.iter().map_while(drained).collect();
     let mut held: BTreeMap<_, usize> = BTreeMap::new();
     for store in slots.iter().flat_map(|slot| stores(*slot)) {

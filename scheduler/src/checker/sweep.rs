@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::recheck;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Urgency};
 use crate::config::KeyRange;
 use crate::index::{Slot, StoreSlot, flag};
 use crate::model::{StoreId, Time};
@@ -131,7 +131,7 @@ fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now
         let was_stuck = cluster.unhealthy.is_stuck(id);
         let fixes = recheck(&view, cluster, now);
         if keeps_stuck && was_stuck && !fixes.is_empty() {
-            cluster.unhealthy.set_stuck(id);
+            cluster.unhealthy.insert(id, Urgency::Stuck);
         }
     }
 }
@@ -169,7 +169,7 @@ mod tests {
     fn a_sweep_finds_each_region_that_does_not_satisfy_its_rule() {
         let regions = [report(1, "", "m", (5, 5), &[1, 2, 3]), report(2, "m", "", (5, 5), &[1, 2])];
         let mut cluster = test_cluster(&[1, 2, 3], &regions);
-        cluster.unhealthy.insert(RegionId(1));
+        cluster.unhealthy.insert(RegionId(1), Urgency::Routine);
         let mut sweep = Sweep::default();
         sweep.restart_fast();
         sweep.advance(&mut cluster, Time(0));

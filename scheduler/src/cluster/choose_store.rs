@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Cluster, Counted, LastResort, Store, Table, choose_leader, may_lead, may_take_as};
+use super::{
+    Cluster, Counted, LastResort, Side, Store, Table, Urgency, choose_leader, may_lead, may_take_as,
+};
 use crate::config::KeyRange;
 use crate::index::{ListRole, StoreSlot};
 use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
@@ -271,6 +273,7 @@ fn choose_as(
     let must_lead = must_lead(cluster, region, vacancy, now);
     let new_load = cluster.new_replica_load(region.meta.id, vacancy.store());
     let table_excess = table_excess(cluster, region, rule, vacancy);
+    let urgency = Urgency::of(&fit);
 
     let rank_of = |slot: StoreSlot, id: StoreId, store: &Store| {
         let crowding = place.crowding(slot);
@@ -291,7 +294,8 @@ fn choose_as(
         if must_lead {
             may_lead(cluster, store, now)?;
         }
-        may_take_as(resort, cluster, store, weight_kib, now)
+        may_take_as(resort, cluster, store, weight_kib, now)?;
+        cluster.claims.check(id, Side::Receives, urgency, now)
     };
 
     let mut best: Option<Candidate> = None;

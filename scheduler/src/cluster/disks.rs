@@ -2,14 +2,23 @@
 //! data is compressed, and logs and garbage lie beside it. What a store holds counts with the space that it
 //! really takes there, and what it may still get counts with the mean of the cluster.
 
+use std::collections::VecDeque;
+
 use super::{Cluster, Store};
 use crate::index::StoreLists;
 use crate::model::Time;
+use crate::store_map::StoreMap;
 
 /// A store frees the space of removed replicas only by compacting. For this long, in ms, space that it still
 /// uses does not count as a sign that its remaining data compresses badly. It would give away too much
 /// otherwise.
 const FREEING_MS: u64 = 10 * 60_000;
+/// Space counts as used for good once all heartbeats of this time in ms have shown it, because compactions take
+/// more for a moment. A longer time would delay the relief of a disk that is really filling up.
+const LASTING_MS: u64 = 75_000;
+
+/// The room on each disk at its recent heartbeats, the oldest first.
+pub(super) type RecentCaps = StoreMap<VecDeque<(Time, u64)>>;
 
 /// Ratio between the sizes that Regions report and the space on disk.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +76,13 @@ impl Cluster {
             }
         }
         self.density = if all.regions_kib == 0 || all.disk_kib == 0 { Density::UNKNOWN } else { all };
+
+        for store in self.stores.iter() {
+            let Some((heard, cap)) = store.last_heartbeat.zip(self.disk_cap_kib(store)) else { continue };
+            let caps = self.recent_caps.get_or_insert_with(store.meta.id, VecDeque::new);
+            caps.retain(|(at, _)| *at != heard && now.ms_since(*at) < LASTING_MS);
+            caps.push_back((heard, cap));
+        }
     }
 
     /// The weight that the store's disk has room for, in KiB. None when the disk size is unknown.
@@ -77,6 +93,12 @@ impl Cluster {
             Some(room) => weight_kib.saturating_add(self.density.weight_kib(room)),
             None => (u128::from(weight_kib) * u128::from(allowed) / u128::from(used)) as u64,
         })
+    }
+
+    /// The highest [`Cluster::disk_cap_kib`] of the store's recent heartbeats.
+    pub fn lasting_cap_kib(&self, store: &Store) -> Option<u64> {
+        let recent = self.recent_caps.get(store.meta.id).into_iter().flatten();
+        Some(recent.map(|(_, cap)| *cap).fold(self.disk_cap_kib(store)?, u64::max))
     }
 
     /// True unless a replica of this weight would take the store beyond the room on its disk.

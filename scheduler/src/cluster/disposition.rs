@@ -3,7 +3,7 @@
 
 use super::limits::{self, mib};
 use super::{Cluster, LastResort, Store};
-use crate::model::{LimitKind, RegionView, StoreId, Time};
+use crate::model::{LimitKind, Peer, RegionView, StoreId, Time};
 use crate::operator::{Step, TargetRole};
 use crate::refusal::Refusal;
 
@@ -176,30 +176,31 @@ pub(crate) fn all_refusals(
     refusals.filter_map(move |refusal| resort.remaining(refusal, cluster, store, weight_kib))
 }
 
-/// Checks whether the stores that send the snapshots for these steps may do so now. The leader of the Region
-/// sends them. After a leader transfer among the steps, the new leader does. The error is `MovesInFlight`.
+/// The snapshots of these steps, each with the store that sends it. That is the store of the Region's leader,
+/// or of the new one after a leader transfer.
+pub(super) fn copies<'a>(
+    region: &RegionView,
+    steps: &'a [Step],
+) -> impl Iterator<Item = (StoreId, &'a Peer)> + use<'a> {
+    let mut leader = region.leader.store;
+    steps.iter().filter_map(move |step| {
+        if let Step::TransferLeader { to, .. } = step {
+            leader = to.store;
+        }
+        Some((leader, step.receiver()?))
+    })
+}
+
+/// Checks whether the stores that send the snapshots for these steps may do so now. The error is
+/// `MovesInFlight`.
 pub(crate) fn check_senders(
     cluster: &Cluster,
     region: &RegionView,
     steps: &[Step],
     weight_kib: u64,
 ) -> Result<(), Refusal> {
-    let mut leader = region.leader.store;
-    for step in steps {
-        match step {
-            Step::TransferLeader { to, .. } => leader = to.store,
-            Step::AddLearner(peer) => check_sender(cluster, leader, cluster.peer_kib(peer, weight_kib))?,
-            Step::SwitchWitness(peer) if !peer.is_witness => check_sender(cluster, leader, weight_kib)?,
-            Step::PromoteLearner(_)
-            | Step::SwitchWitness(_)
-            | Step::RemovePeer(_)
-            | Step::EnterJoint { .. }
-            | Step::LeaveJoint { .. }
-            | Step::SplitRegion { .. }
-            | Step::MergeRegion { .. } => {}
-        }
-    }
-    Ok(())
+    copies(region, steps)
+        .try_for_each(|(sender, peer)| check_sender(cluster, sender, cluster.peer_kib(peer, weight_kib)))
 }
 
 fn check_sender(cluster: &Cluster, store: StoreId, weight_kib: u64) -> Result<(), Refusal> {

@@ -32,7 +32,7 @@ struct Placed<'a> {
 /// because each rule has its own stores.
 pub(super) fn zones(cluster: &Cluster, now: Time) -> Vec<Zones> {
     let of_list = |list: &ResolvedList| {
-        let Some(rule) = list.plain_rule().filter(|rule| rule.has_locations()) else {
+        let Some(rule) = list.plain_rule().filter(|rule| rule.spreads) else {
             return Zones::default();
         };
         let zone = |(slot, id): (u16, _)| {
@@ -64,7 +64,7 @@ impl FreeLocations {
     pub fn crowded_peer(&mut self, cluster: &Cluster, region: &RegionView) -> Option<(Peer, usize, Refusal)> {
         let no = cluster.rules.list_no(&region.meta.start_key);
         let list = cluster.rules.list(no);
-        if !list.rules.iter().any(ResolvedRule::has_locations) {
+        if !list.rules.iter().any(|rule| rule.spreads) {
             return None;
         }
         let now = self.now;
@@ -124,5 +124,9 @@ fn placed<'a>(cluster: &Cluster, list: &'a ResolvedList, fit: &RegionFit) -> Vec
         let (store, rule) = (cluster.index.slot_of(p.peer.store)?, list.rules.get(nth)?);
         Some(Placed { peer: p.peer, store, nth, rule })
     };
-    fit.peers().iter().filter_map(with_rule).filter(|one| one.rule.allows(one.store)).collect()
+    fit.peers()
+        .iter()
+        .filter_map(with_rule)
+        .filter(|one| one.rule.spreads && one.rule.allows(one.store))
+        .collect()
 }

@@ -4,6 +4,7 @@
 mod affinity;
 mod choose_leader;
 mod choose_store;
+mod claims;
 mod crashes;
 mod damage;
 mod departures;
@@ -44,6 +45,7 @@ pub(crate) use choose_leader::{
 pub(crate) use choose_store::{
     Opening, Vacancy, check_move, check_opening, choose_store, comes_nearer, last_resort,
 };
+pub(crate) use claims::Side;
 pub(crate) use disks::Density;
 pub(crate) use disposition::{
     Disposition, all_refusals, check_has_leaders, check_leaders_allowed, check_senders, may_give_leader,
@@ -54,8 +56,9 @@ pub(crate) use last_resort::LastResort;
 pub use limits::LimitState;
 pub use pauses::{CheckerName, Pause, SchedulerState};
 pub(crate) use payoff::{LoadMove, Merit, Payoff};
-pub(crate) use repair_queue::RepairQueue;
+pub(crate) use repair_queue::{RepairQueue, Urgency};
 pub(crate) use scatter_groups::{GroupShare, ScatterGroups};
+pub(crate) use scatter_queue::ScatterRequest;
 pub use scheduler_name::SchedulerName;
 pub(crate) use shares::{Capacity, Peers, Share};
 pub use slow_network::NetworkSlowStore;
@@ -80,8 +83,10 @@ use crate::refusal::Refusal;
 use crate::rules::{ConfiguredRule, PlacementRules, RegionLabels, ResolvedList, ResolvedRule, ResolvedRules};
 use crate::store_map::StoreMap;
 use crate::survey::Unconfirmed;
+use claims::Claims;
 use damage::Damage;
 use departures::Departures;
+use disposition::copies;
 use hanging_stores::HangingStores;
 use limits::{Limits, mib};
 use missed_peers::MissedPeers;
@@ -150,6 +155,7 @@ pub(crate) struct Cluster {
     pub pauses: Pauses,
     /// Known Regions that do not satisfy their rules.
     pub unhealthy: RepairQueue,
+    pub claims: Claims,
     /// True from a snapshot of a repair that takes a second or more, until no repair runs.
     pub has_slow_snapshots: bool,
     /// Regions that were scattered recently.
@@ -173,6 +179,7 @@ pub(crate) struct Cluster {
     pub rotation: usize,
     /// The mean of all disks.
     pub density: Density,
+    recent_caps: disks::RecentCaps,
     influence: StoreMap<Influence>,
     limits: Limits,
 }
@@ -189,6 +196,7 @@ impl Cluster {
             labels: Arc::default(),
             pauses: Pauses::default(),
             unhealthy: RepairQueue::default(),
+            claims: Claims::default(),
             has_slow_snapshots: false,
             scattered: ScatterGroups::default(),
             heat: Heat::default(),
@@ -203,6 +211,7 @@ impl Cluster {
             witness_switches: WitnessSwitches::default(),
             rotation,
             density: Density::UNKNOWN,
+            recent_caps: StoreMap::default(),
             influence: StoreMap::default(),
             limits: Limits::default(),
         };
@@ -481,12 +490,22 @@ impl Cluster {
         self.slow.network = network;
     }
 
-    /// Queues all Regions of this store for a check.
-    pub fn queue_store(&mut self, store: StoreId) {
+    /// Queues all Regions of this store for a check. Until then, each that has lost a voter there counts as
+    /// most urgent.
+    pub fn queue_store(&mut self, store: StoreId, now: Time) {
         let Some(lists) = self.index.store(store) else { return };
+        let is_lost = self.store_status(store, now).health.is_dead();
         for role in ListRole::ALL {
             for slot in lists.role(role).all(0) {
-                self.unhealthy.insert(self.index.counters(slot).id());
+                let region = self.index.counters(slot).id();
+                let urgency = if is_lost && role != ListRole::Learner {
+                    Urgency::Endangered { spare: 0 }
+                } else {
+                    self.unhealthy
+                        .urgency(region)
+                        .map_or(Urgency::Routine, |known| known.min(Urgency::Routine))
+                };
+                self.unhealthy.insert(region, urgency);
             }
         }
     }
@@ -602,8 +621,8 @@ impl Cluster {
             < Rate::per_minute(1.0).0.min(self.config.default_store_limit.of(kind).0)
     }
 
-    /// Checks the steps against the limits of all stores that they load, including those that send snapshots.
-    /// The error is `StoreLimit` or `MovesInFlight`.
+    /// Checks the steps against the limits of all stores that they load, including those that send snapshots,
+    /// and against the claims of more urgent repairs. The error is `StoreLimit` or `MovesInFlight`.
     pub fn check_limits(
         &self,
         region: &RegionView,
@@ -613,7 +632,15 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         let mut loads = steps.iter().filter_map(|step| self.load_of(step, weight_kib, now));
         loads.try_for_each(|(store, kind, units)| self.check_limit(store, kind, units, now))?;
-        check_senders(self, region, steps, weight_kib)
+        check_senders(self, region, steps, weight_kib)?;
+        if !self.claims.any(now) {
+            return Ok(());
+        }
+        let urgency = Urgency::of(&self.fit(region, &[], now));
+        copies(region, steps).try_for_each(|(sender, receiver)| {
+            self.claims.check(receiver.store, Side::Receives, urgency, now)?;
+            self.claims.check(sender, Side::Sends, urgency, now)
+        })
     }
 
     /// Charges the steps to the store limits when the operator starts.

@@ -247,7 +247,7 @@ impl Cluster {
 
     /// True if the balance of load decides where load belongs. A pause does not end that, because the other
     /// balances would undo its work meanwhile.
-    pub(super) fn balances_load(&self) -> bool {
+    pub fn balances_load(&self) -> bool {
         !self.config.schedulers.contains(&SchedulerName::GrantHotRegion)
             && self.config.schedulers.contains(&SchedulerName::BalanceHotRegion)
             && self.config.hot_region_schedule_limit > 0

@@ -1,68 +1,102 @@
-//! The Regions that do not satisfy their rule, in the order in which they are repaired.
+//! The Regions that do not satisfy their rules, in the order in which they are repaired.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::RegionId;
+use crate::placement::RegionFit;
 
-/// Known Regions that do not satisfy their rules. The planner tries to repair those without an operator in
-/// turn, ordered by ID.
+/// The order in which work gets the stores' limits and snapshot slots. The lowest comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    /// A voter is lost or missing, and the Region keeps its quorum if it loses `spare` more.
+    Endangered { spare: usize },
+    /// Drains, changed rules, learners, and all work that is no repair.
+    Routine,
+    /// No store could take a replica at the last try.
+    Stuck,
+}
+
+impl Urgency {
+    pub fn of(fit: &RegionFit) -> Urgency {
+        let voters = fit.voters();
+        // Without a majority, no repair can begin.
+        if voters.has_majority && fit.has_lost_voter() {
+            Urgency::Endangered { spare: voters.living.saturating_sub(voters.count / 2 + 1) }
+        } else {
+            Urgency::Routine
+        }
+    }
+}
+
+/// Known Regions that do not satisfy their rules, in one lane for each urgency.
 #[derive(Debug, Default)]
 pub(crate) struct RepairQueue {
+    lanes: BTreeMap<Urgency, Lane>,
+}
+
+/// Regions that take turns by their IDs.
+#[derive(Debug, Default)]
+struct Lane {
     regions: BTreeSet<RegionId>,
-    /// Regions for which no store could take a replica at the last try. They have their turn after all
-    /// others, so that a rule that too few stores match delays no repairs.
-    stuck: BTreeSet<RegionId>,
     /// Where the next turn starts.
     next: RegionId,
 }
 
+impl Lane {
+    fn turn(&self) -> impl Iterator<Item = RegionId> + '_ {
+        self.regions.range(self.next..).chain(self.regions.range(..self.next)).copied()
+    }
+}
+
 impl RepairQueue {
-    pub fn contains(&self, region: RegionId) -> bool {
-        self.regions.contains(&region) || self.stuck.contains(&region)
+    pub fn urgency(&self, region: RegionId) -> Option<Urgency> {
+        self.lanes.iter().find(|(_, lane)| lane.regions.contains(&region)).map(|(urgency, _)| *urgency)
     }
 
-    /// True when the last repair found no store.
+    pub fn contains(&self, region: RegionId) -> bool {
+        self.urgency(region).is_some()
+    }
+
     pub fn is_stuck(&self, region: RegionId) -> bool {
-        self.stuck.contains(&region)
+        self.urgency(region) == Some(Urgency::Stuck)
     }
 
     pub fn len(&self) -> usize {
-        self.regions.len() + self.stuck.len()
+        self.lanes.values().map(|lane| lane.regions.len()).sum()
     }
 
-    pub fn insert(&mut self, region: RegionId) {
-        self.stuck.remove(&region);
-        self.regions.insert(region);
-    }
-
-    /// The last repair of this Region found no store.
-    pub fn set_stuck(&mut self, region: RegionId) {
-        if self.regions.remove(&region) {
-            self.stuck.insert(region);
+    /// Adds a Region, or changes its urgency.
+    pub fn insert(&mut self, region: RegionId, urgency: Urgency) {
+        if self.urgency(region) != Some(urgency) {
+            self.remove(region);
+            self.lanes.entry(urgency).or_default().regions.insert(region);
         }
     }
 
     pub fn remove(&mut self, region: RegionId) {
-        self.regions.remove(&region);
-        self.stuck.remove(&region);
+        self.lanes.values_mut().for_each(|lane| _ = lane.regions.remove(&region));
     }
 
-    /// The Regions in the order in which they have their turn.
+    /// All Regions in the order in which they have their turn.
     pub fn turn(&self) -> impl Iterator<Item = RegionId> + '_ {
-        let next = self.next;
-        let all = [&self.regions, &self.stuck].into_iter();
-        all.flat_map(move |regions| regions.range(next..).chain(regions.range(..next))).copied()
+        self.lanes.values().flat_map(Lane::turn)
     }
 
-    /// Starts the next turn with this Region.
-    pub fn continue_with(&mut self, region: RegionId) {
-        self.next = region;
+    /// The next `count` Regions of each lane, the most urgent lane first. However many urgent Regions have to
+    /// wait, the others therefore get their turn.
+    pub fn turns(&self, count: usize) -> Vec<(Urgency, Vec<RegionId>)> {
+        self.lanes.iter().map(|(urgency, lane)| (*urgency, lane.turn().take(count).collect())).collect()
     }
 
-    /// Starts the next turn behind this Region.
-    pub fn continue_after(&mut self, region: RegionId) {
+    /// Starts the next turn of a lane with this Region.
+    pub fn continue_with(&mut self, urgency: Urgency, region: RegionId) {
+        self.lanes.entry(urgency).or_default().next = region;
+    }
+
+    /// Starts the next turn of a lane behind this Region.
+    pub fn continue_after(&mut self, urgency: Urgency, region: RegionId) {
         // Region IDs come from stores. After the largest possible ID, the turn starts again at 0.
-        self.next = RegionId(region.0.wrapping_add(1));
+        self.continue_with(urgency, RegionId(region.0.wrapping_add(1)));
     }
 }
 
@@ -70,39 +104,35 @@ impl RepairQueue {
 mod tests {
     use super::*;
 
+    fn turn(queue: &RepairQueue) -> Vec<u64> {
+        queue.turn().map(|region| region.0).collect()
+    }
+
     #[test]
     fn each_region_has_its_turn() {
         let mut queue = RepairQueue::default();
-        let turn = |queue: &RepairQueue| queue.turn().map(|region| region.0).collect::<Vec<_>>();
         for region in [7, 1, u64::MAX, 3] {
-            queue.insert(RegionId(region));
+            queue.insert(RegionId(region), Urgency::Routine);
         }
         assert_eq!(turn(&queue), [1, 3, 7, u64::MAX]);
-        queue.continue_after(RegionId(3));
+        queue.continue_after(Urgency::Routine, RegionId(3));
         assert_eq!(turn(&queue), [7, u64::MAX, 1, 3]);
         queue.remove(RegionId(7));
-        queue.continue_with(RegionId(3));
+        queue.continue_with(Urgency::Routine, RegionId(3));
         assert_eq!(turn(&queue), [3, u64::MAX, 1]);
-        queue.continue_after(RegionId(u64::MAX));
+        queue.continue_after(Urgency::Routine, RegionId(u64::MAX));
         assert_eq!(turn(&queue), [1, 3, u64::MAX]);
     }
 
     #[test]
-    fn a_region_without_a_store_waits_for_the_others() {
+    fn the_regions_closest_to_losing_their_quorum_come_first() {
         let mut queue = RepairQueue::default();
-        let turn = |queue: &RepairQueue| queue.turn().map(|region| region.0).collect::<Vec<_>>();
-        for region in [1, 2, 3, 4] {
-            queue.insert(RegionId(region));
-        }
-        queue.set_stuck(RegionId(1));
-        queue.set_stuck(RegionId(3));
-        queue.set_stuck(RegionId(9));
-        assert_eq!((turn(&queue), queue.len()), (vec![2, 4, 1, 3], 4));
-        queue.continue_after(RegionId(2));
-        assert_eq!(turn(&queue), [4, 2, 3, 1]);
-        queue.insert(RegionId(3));
-        queue.remove(RegionId(1));
-        assert_eq!(turn(&queue), [3, 4, 2]);
-        assert!(!queue.contains(RegionId(1)) && !queue.is_stuck(RegionId(3)));
+        (1..=5).for_each(|region| queue.insert(RegionId(region), Urgency::Routine));
+        queue.insert(RegionId(1), Urgency::Stuck);
+        queue.insert(RegionId(4), Urgency::Endangered { spare: 1 });
+        queue.insert(RegionId(5), Urgency::Endangered { spare: 0 });
+        assert_eq!((turn(&queue), queue.len()), (vec![5, 4, 2, 3, 1], 5));
+        let firsts: Vec<RegionId> = queue.turns(1).into_iter().flat_map(|(_, regions)| regions).collect();
+        assert_eq!(firsts, [5, 4, 2, 1].map(RegionId));
     }
 }

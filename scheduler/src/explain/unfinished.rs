@@ -210,6 +210,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::SchedulerPaused { .. }
         | Refusal::Shadow(_)
         | Refusal::NotPrepared { .. }
+        | Refusal::LoadUnknown { .. }
         | Refusal::IdsLacking { .. }
         | Refusal::TooManySplits { .. }
         | Refusal::OperatorRuns(_)

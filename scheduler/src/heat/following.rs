@@ -72,20 +72,22 @@ impl Heat {
             entries.min_by_key(|hot| hot.since)
         };
         let (reads, writes) = (oldest(|heat| &heat.reads), oldest(|heat| &heat.writes).filter(|_| is_fresh));
+        let leader = holders.iter().find(|(_, role)| *role == ListRole::Leader);
+        let of_leader = leader.and_then(|(store, _)| listed(self.stores.get(*store), |heat| &heat.reads));
+        let read = of_leader.map_or(read, |hot| hot.mean);
 
         let replica = |(store, role): (StoreId, ListRole)| {
             let heat = self.stores.get(store);
-            // A follower that shares reads well above the threshold of its store would be listed, too.
-            let is_unlisted = |heat: &StoreHeat| {
-                reads.is_none_or(|hot| hot.mean.bytes < heat.unlisted_bytes * NEW_LOAD_FACTOR)
+            let unlisted = match heat.filter(|heat| heat.follower_reads) {
+                _ if role == ListRole::Leader => read,
+                // The follower may serve as much as the leader, unless its store would list that.
+                Some(heat) if role == ListRole::Follower => {
+                    let part = (heat.unlisted_bytes / read.bytes).min(1.0);
+                    read.with(read, |read, _| read * part)
+                }
+                Some(_) | None => Load::default(),
             };
-            let is_read = role == ListRole::Leader
-                || role == ListRole::Follower
-                    && heat.is_some_and(|heat| heat.follower_reads && is_unlisted(heat));
-            let mut read = listed(heat, |heat| &heat.reads)
-                .map(|hot| hot.mean)
-                .or(is_read.then_some(read))
-                .unwrap_or_default();
+            let mut read = listed(heat, |heat| &heat.reads).map_or(unlisted, |hot| hot.mean);
 
             // A measure that is missing is unknown, not 0.
             if let Some(total) = heat.and_then(|heat| heat.load).filter(|_| read.queries == 0.0) {

@@ -8,6 +8,10 @@ use super::measures::{Measures, WorkKind};
 use crate::index::ListRole;
 use crate::model::{Load, Peer, PeerId, StoreId, Time};
 
+/// Clients read from the nearest replica, not from the leader, if a follower serves this part of the leader's
+/// reads.
+const NEAR_READS_PART: f64 = 0.1;
+
 /// The stores of a Region's replicas with their roles. The newest replica comes last.
 pub(crate) type Places = SmallVec<[(StoreId, ListRole); 4]>;
 
@@ -97,9 +101,10 @@ impl Footprint {
         let read =
             |store| self.replicas.iter().find(|(on, ..)| *on == store).map_or_else(Load::default, |it| it.2);
         let leader = places.iter().find(|(_, role)| *role == ListRole::Leader).map(|(store, _)| *store);
-        // If the new leader already serves about as many reads as the old one, clients read from followers.
-        let swapped =
-            self.leader().zip(leader).filter(|(old, new)| read(*new).bytes * 2.0 <= read(*old).bytes);
+        let swapped = self
+            .leader()
+            .zip(leader)
+            .filter(|(old, new)| read(*new).bytes <= read(*old).bytes * NEAR_READS_PART);
         let read = |store| match swapped {
             Some((old, new)) if store == old => read(new),
             Some((old, new)) if store == new => read(old),
@@ -145,7 +150,9 @@ mod tests {
     fn a_transfer_moves_the_reads_unless_followers_serve_them_too() {
         let transfer = |reads| numbers(&footprint(reads).transfer(StoreId(2)));
         assert_eq!(transfer([90.0, 0.0, 0.0]), [(1, [-90.0, 0.0, -1.0]), (2, [90.0, 0.0, 1.0])]);
-        assert_eq!(transfer([33.0, 27.0, 30.0]), [(1, [0.0, 0.0, -1.0]), (2, [0.0, 0.0, 1.0])]);
+        for reads in [[33.0, 27.0, 30.0], [60.0, 15.0, 15.0]] {
+            assert_eq!(transfer(reads), [(1, [0.0, 0.0, -1.0]), (2, [0.0, 0.0, 1.0])]);
+        }
     }
 
     #[test]

@@ -182,6 +182,12 @@ impl Heat {
         self.stores.values().filter_map(|heat| heat.load).any(|load| load.load(kind).reaches(self.rates_min))
     }
 
+    /// True if some store has so much work that an imbalance would count.
+    pub fn has_busy_store(&self) -> bool {
+        let mut loads = self.stores.values().filter_map(|heat| heat.load);
+        loads.any(|load| self.work(load).0.iter().any(|work| *work > IDLE_WORK))
+    }
+
     pub fn has_follower_reads(&self, store: StoreId) -> bool {
         self.stores.get(store).is_some_and(|heat| heat.follower_reads)
     }

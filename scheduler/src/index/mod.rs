@@ -80,7 +80,7 @@ use crate::store_map::StoreMap;
 
 /// Minimum weight of a Region in KiB, because the Raft group of an empty Region has a cost too. tikv/pd
 /// counts the same.
-const WEIGHT_KIB_MIN: u64 = 1024;
+pub(crate) const WEIGHT_KIB_MIN: u64 = 1024;
 /// Maximum number of stores in the index.
 const STORES_MAX: usize = u16::MAX as usize;
 /// Maximum number of Regions in the index. Far more than one cluster has, and a slot still fits in 32 bits.

@@ -6,7 +6,7 @@ use super::id_pool::IdPool;
 use super::outcome::{check_outcome, outcome};
 use super::running::Operator;
 use super::table::{OperatorTable, Running};
-use super::{Cause, EndReason, Gain, OperatorKind, OperatorView, Step, merge};
+use super::{Cause, EndReason, Gain, OperatorKind, OperatorView, Step, guard, merge};
 use crate::checker::{self, PlacementFix};
 use crate::cluster::Cluster;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
@@ -162,8 +162,8 @@ impl OperatorController {
     /// has checked [`OperatorController::may_start`].
     ///
     /// # Errors
-    /// `BreaksRules`, `LabelForbids`, `StoreLimit`, `MovesInFlight`, `Shadow` or `IdsLacking`. Then nothing
-    /// has changed. For operators that users request, only the number of replicas is checked, and no store
+    /// `BreaksRules`, `LabelForbids`, `StoreLimit`, `MovesInFlight`, `Shadow`, `IdsLacking`, or why a step
+    /// could not succeed. Then nothing has changed. For operators that users request, no rule and no store
     /// limit applies.
     pub fn start(
         &mut self,
@@ -174,10 +174,10 @@ impl OperatorController {
     ) -> Result<OperatorId, Refusal> {
         let OperatorPlan { cause, steps, gain } = plan;
         check_outcome(cause, &steps, view, &self.cluster, now)?;
-        steps
-            .iter()
-            .take(1)
-            .try_for_each(|step| super::guard::check_holds(step, view, &self.cluster, now))?;
+        guard::check_start(&steps, view, &self.cluster, now)?;
+        if cause.kind() != OperatorKind::Admin {
+            self.cluster.check_majority(view, now)?;
+        }
         if cause.is_balance() {
             self.cluster.check_balance(slot)?;
         }
@@ -411,14 +411,19 @@ impl OperatorController {
             self.log(now, &operator, change);
         }
         self.has_ended = true;
-        self.cluster.scattered.queue.operator_ended(operator.region);
+        if operator.cause == Cause::ScatterRegion && !is_finished {
+            // The Region is not where its group expects it.
+            self.cluster.scattered.forget(operator.region, now);
+        }
+        self.cluster.scattered.queue.operator_ended(operator.region, is_finished, now);
         self.end_partner(now, &operator, is_finished);
         let Some(slot) = self.cluster.index.find(operator.region) else { return };
         self.cluster.index.counters(slot).set(flag::OPERATOR, false);
         let view = self.cluster.index.view(slot);
-        if !checker::recheck(&view, &mut self.cluster, now).is_empty() {
-            // Repair this Region first.
-            self.cluster.unhealthy.continue_with(operator.region);
+        checker::recheck(&view, &mut self.cluster, now);
+        if let Some(urgency) = self.cluster.unhealthy.urgency(operator.region) {
+            // Repair this Region before others of its urgency.
+            self.cluster.unhealthy.continue_with(urgency, operator.region);
         }
     }
 

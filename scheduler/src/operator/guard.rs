@@ -47,6 +47,30 @@ pub(super) fn check_stores(
     }
 }
 
+/// Checks that no step would end the operator if the Region and the stores stayed as they are. Otherwise, the
+/// same operator would be created and cancelled again and again, perhaps after a snapshot.
+pub(super) fn check_start(
+    steps: &[Step],
+    region: &RegionView,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<(), Refusal> {
+    for (nth, step) in steps.iter().enumerate() {
+        if let Err(StepBlock::StoreLost(id)) = check_stores(step, &steps[..nth], cluster, now) {
+            let store = cluster.stores.get(id).ok_or(Refusal::UnknownStore(id))?;
+            store.check_connected(now, &cluster.config)?;
+            store.check_not_held()?;
+            check_leaders_allowed(cluster, store)?;
+            return Err(Refusal::StoreStopping(id));
+        }
+    }
+    let Some(first) = steps.first() else { return Ok(()) };
+    if let Err(StepBlock::CannotLead(peer)) = first.check(region) {
+        return Err(Refusal::PeerUnhealthy(peer));
+    }
+    check_holds(first, region, cluster, now)
+}
+
 /// The peers that these steps added or promoted.
 fn incoming_peers(steps: &[Step]) -> impl Iterator<Item = &Peer> {
     steps.iter().filter(|step| !matches!(step, Step::TransferLeader { .. })).flat_map(Step::relies_on)
@@ -119,12 +143,7 @@ pub(super) fn may_go(
 
 /// Checks that a Region that survives the stop of all held stores still does so after the step: with the
 /// peers that work now, and also once all others are back.
-pub(super) fn check_holds(
-    step: &Step,
-    region: &RegionView,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<(), Refusal> {
+fn check_holds(step: &Step, region: &RegionView, cluster: &Cluster, now: Time) -> Result<(), Refusal> {
     let is_held =
         |peer: &Peer| cluster.stores.get(peer.store).is_some_and(|store| store.held_until.is_some());
     let Some(held) = region.meta.peers.iter().find(|peer| is_held(peer)) else { return Ok(()) };

@@ -34,10 +34,6 @@ pub(crate) fn start_merge(
     };
     steps.push(merge(0));
     let id = control.start(now, from_slot, &from, OperatorPlan::new(cause, steps))?;
-    if control.kind(source).is_none() {
-        // A store was lost a moment ago. The log of operators has the reason.
-        return Err(Refusal::BadRequest("the replicas cannot move to the stores of the target".into()));
-    }
     if let Err(refusal) =
         control.start(now, into_slot, &into, OperatorPlan::new(cause, vec![merge(moves_ms)]))
     {

@@ -5,8 +5,11 @@
 //! A request also waits for an operator of the balance. Replacing that operator would waste its snapshot and
 //! leave its learner or joint state to a repair, and a command that is still on its way would end the
 //! scatter.
+//!
+//! A scatter whose operator fails returns to the queue, because its client does not look at the result.
 
 use super::{Cause, OperatorController, OperatorRequest, start_requested};
+use crate::cluster::ScatterRequest;
 use crate::explain::Subject;
 use crate::model::{OperatorId, Time};
 use crate::refusal::Refusal;
@@ -27,18 +30,23 @@ pub(crate) fn start_or_queue(
         Refusal::OperatorRuns(_) => is_balanced,
         _ => false,
     };
-    match (&started, request) {
-        (Err(refusal), OperatorRequest::Scatter { group, skips_limits, .. }) if may_wait(refusal) => {
-            if queue.insert(region, (group.clone(), *skips_limits), now) {
+    let OperatorRequest::Scatter { group, skips_limits, .. } = request else {
+        if started.is_ok() {
+            // A later scatter would undo what the user has just asked for.
+            queue.remove(region, now);
+        }
+        return started;
+    };
+    let request = ScatterRequest { group: group.clone(), skips_limits: *skips_limits, asked: now };
+    match &started {
+        Ok(_) => queue.operator_started(region, request, now),
+        Err(Refusal::NothingToDo(_)) => _ = queue.remove(region, now),
+        Err(refusal) => {
+            if may_wait(refusal) && queue.insert(region, request, now) {
                 control.notes.count(refusal, now);
                 return Err(Refusal::ScatterQueued(region));
             }
         }
-        // A later scatter would undo what the user has just asked for.
-        (Ok(_), _) | (Err(Refusal::NothingToDo(_)), OperatorRequest::Scatter { .. }) => {
-            queue.remove(region, now);
-        }
-        (Err(_), _) => {}
     }
     started
 }
@@ -57,10 +65,11 @@ pub(crate) fn scatter_next(control: &mut OperatorController, now: Time, count: u
     if control.cluster.config.halt_scheduling {
         return;
     }
-    for (region, (group, skips_limits)) in turn {
-        let request = OperatorRequest::Scatter { region, group, skips_limits };
-        match start_requested(control, now, &request) {
-            Ok(_) | Err(Refusal::NothingToDo(_) | Refusal::UnknownRegion(_)) => {
+    for (region, queued) in turn {
+        let (group, skips_limits) = (queued.group.clone(), queued.skips_limits);
+        match start_requested(control, now, &OperatorRequest::Scatter { region, group, skips_limits }) {
+            Ok(_) => control.cluster.scattered.queue.operator_started(region, queued, now),
+            Err(Refusal::NothingToDo(_) | Refusal::UnknownRegion(_)) => {
                 control.cluster.scattered.queue.remove(region, now);
             }
             Err(refusal) => control.notes.refused(Subject::Region(region), refusal, now),

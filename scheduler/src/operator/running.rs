@@ -17,8 +17,8 @@ const CHECK_AGAIN_MS: u64 = 2_000;
 /// time in ms, its reports are reliable.
 const LEADER_LEARNS_MS: u64 = 5_000;
 /// A store ignores a leader transfer without telling PD. After this time in ms, in which it has received
-/// three commands, the planner gives up and tries another target. If a user has chosen the target, the limit
-/// of the step applies instead.
+/// three commands, the planner gives up and tries another target. If a user or client waits for the
+/// operator, the limit of the step applies instead, because a busy store may carry the transfer out late.
 const TRANSFER_MS: u64 = 8_000;
 
 #[derive(Clone, Debug)]
@@ -231,7 +231,7 @@ impl Operator {
 
     fn limit_ms(&self, step: &Step) -> u64 {
         match step {
-            Step::TransferLeader { .. } if !self.cause.is_by_hand() => TRANSFER_MS,
+            Step::TransferLeader { .. } if self.kind() != OperatorKind::Admin => TRANSFER_MS,
             step => step.limit_ms(self.size_mib),
         }
     }

@@ -79,20 +79,23 @@ impl Planner {
     /// Cancels the Region's operator or queued scatter. Completed steps are not undone, and the checkers
     /// examine the Region again. The error is `Refusal::NoOperator`.
     pub fn cancel_operator(&mut self, now: Time, region: RegionId) -> Result<(), Refusal> {
+        // A scatter returns to the queue when its operator ends.
+        let cancelled = self.control.cancel(now, region);
         let was_queued = self.control.cluster.scattered.queue.remove(region, now);
-        self.control.cancel(now, region).or_else(|refusal| if was_queued { Ok(()) } else { Err(refusal) })
+        cancelled.or_else(|refusal| if was_queued { Ok(()) } else { Err(refusal) })
     }
 
-    /// True while a scatter of the Region waits for the store limits or for another operator.
+    /// True while a client should wait for a scatter of the Region that has no operator.
     #[must_use]
-    pub fn is_scatter_queued(&self, region: RegionId) -> bool {
-        self.control.cluster.scattered.queue.contains(region)
+    pub fn is_scatter_awaited(&self, now: Time, region: RegionId) -> bool {
+        self.control.cluster.scattered.queue.is_awaited(region, now)
     }
 
     /// Cancels all operators and queued scatters. Returns the number of operators.
     pub fn cancel_all_operators(&mut self, now: Time) -> usize {
+        let cancelled = self.control.cancel_all(now);
         self.control.cluster.scattered.queue.clear();
-        self.control.cancel_all(now)
+        cancelled
     }
 
     /// Checks the Regions of these ranges before all others.

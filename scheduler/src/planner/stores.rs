@@ -60,10 +60,10 @@ impl Planner {
         match state.store_state() {
             // The store may take replicas for which there was no target before.
             StoreState::Up => {}
-            StoreState::Offline => cluster.queue_store(id),
+            StoreState::Offline => cluster.queue_store(id, now),
             StoreState::Tombstone => {
                 cluster.index.note_removed_stores([id]);
-                cluster.queue_store(id);
+                cluster.queue_store(id, now);
                 cluster.index.forget_led_by(id);
                 cluster.forget_limits(id);
                 cluster.damage.forget(id);
@@ -288,7 +288,7 @@ impl Planner {
             store.crashes.watch(store.may_stop(&cluster.config), now);
         }
         for store in lost {
-            cluster.queue_store(store);
+            cluster.queue_store(store, now);
             cluster.hanging.forget(store);
         }
         if now >= self.tombstone_at && !self.control.is_shadow {

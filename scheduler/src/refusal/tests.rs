@@ -34,6 +34,7 @@ fn example(kind: RefusalKind) -> Refusal {
             Refusal::SchedulerPaused { scheduler: SchedulerName::BalanceRegion, left_ms: SOME_MS }
         }
         RefusalKind::CheckerPaused => Refusal::CheckerPaused { checker: CheckerName::Rule, left_ms: SOME_MS },
+        RefusalKind::LoadUnknown => Refusal::LoadUnknown { left_ms: 42_000 },
         RefusalKind::NotPrepared => Refusal::NotPrepared { store, reported: 9, known: 4 },
         RefusalKind::IdsLacking => Refusal::IdsLacking { needed, available: 0 },
         RefusalKind::TooManySplits => Refusal::TooManySplits { count, limit },

@@ -63,6 +63,9 @@ pub(crate) struct ResolvedRule {
     pub count: usize,
     /// A new replica must not share this many of the first location labels with another one. 0: it may.
     pub isolation_levels: usize,
+    /// True when the rule has location labels of its own, so that replicas which share a location move apart.
+    /// Voters of other rules follow the cluster's labels, but only when they move for another reason.
+    pub spreads: bool,
     constraints: Vec<LabelConstraint>,
     stores: StoreSet,
     locations: Arc<Locations>,
@@ -101,14 +104,15 @@ impl ResolvedRules {
         uses_witnesses: bool,
         stores: &Labels<'_>,
     ) -> ResolvedRules {
-        let mut resolver = Resolver { stores, locations: BTreeMap::new() };
+        let mut resolver =
+            Resolver { stores, cluster_labels: &configured.location_labels, locations: BTreeMap::new() };
         let levels = configured.isolation_levels;
         let content = RuleContent {
             role: TargetRole::Voter,
             is_witness: false,
             count: configured.max_replicas,
             label_constraints: Vec::new(),
-            location_labels: configured.location_labels,
+            location_labels: configured.location_labels.clone(),
             isolation_level: String::new(),
         };
         let rule = resolver.rule(&content, RuleName::configured());
@@ -279,6 +283,7 @@ impl ResolvedRule {
             self.is_witness,
             self.count,
             self.isolation_levels,
+            self.spreads,
             &self.constraints,
             &self.locations.labels,
         )
@@ -385,6 +390,8 @@ impl ResolvedRule {
 
 struct Resolver<'a> {
     stores: &'a Labels<'a>,
+    /// The setting `location-labels`.
+    cluster_labels: &'a [String],
     /// Equal lists of labels share one copy.
     locations: BTreeMap<Vec<String>, Arc<Locations>>,
 }
@@ -397,7 +404,11 @@ impl Resolver<'_> {
         // The configuration accepts the level in any case, and the first stored rule copies it from there.
         let is_level = |label: &String| label.eq_ignore_ascii_case(&content.isolation_level);
         let level = content.location_labels.iter().position(is_level);
-        let is_isolated = !content.isolation_level.is_empty() && !content.location_labels.is_empty();
+        let spreads = !content.location_labels.is_empty();
+        let is_isolated = spreads && !content.isolation_level.is_empty();
+        // TiDB writes no location labels unless a policy has `SURVIVAL_PREFERENCES`.
+        let follows_cluster = !spreads && content.role != TargetRole::Learner;
+        let location_labels = if follows_cluster { self.cluster_labels } else { &content.location_labels };
         ResolvedRule {
             name: Arc::new(name),
             role: content.role,
@@ -405,9 +416,10 @@ impl Resolver<'_> {
             count: content.count,
             // An unknown level means the widest label, as in tikv/pd.
             isolation_levels: if is_isolated { level.unwrap_or(0) + 1 } else { 0 },
+            spreads,
             constraints: content.label_constraints.clone(),
             stores: self.stores.iter().map(allows).collect(),
-            locations: self.locations(&content.location_labels),
+            locations: self.locations(location_labels),
         }
     }
 

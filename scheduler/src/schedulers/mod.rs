@@ -33,7 +33,7 @@ use grant_hot_region::grant_hot_regions;
 use grant_leader::grant_leaders;
 pub use merge_regions::MergeObstacle;
 use merge_regions::MergeRegions;
-use preparation::Preparation;
+use preparation::{Preparation, check_load_is_known};
 use shuffle::Shuffle;
 use split_bucket::split_buckets;
 use spread_range::SpreadRange;
@@ -52,6 +52,8 @@ use crate::refusal::Refusal;
 #[derive(Debug)]
 pub(crate) struct Schedulers {
     preparation: Preparation,
+    /// See [`check_load_is_known`].
+    knows_load: bool,
     targets: Targets,
     census: Census,
     /// The last run has found stores that must lose their leaders. Reading all stores again after each
@@ -73,6 +75,7 @@ impl Schedulers {
     pub fn new(now: Time) -> Schedulers {
         Schedulers {
             preparation: Preparation::default(),
+            knows_load: false,
             targets: Targets::default(),
             census: Census::default(),
             has_evictions: false,
@@ -111,6 +114,7 @@ impl Schedulers {
     /// Makes new plans where they are due, and starts operators.
     pub fn run(&mut self, control: &mut OperatorController, now: Time) {
         self.preparation.advance(control, now);
+        self.knows_load = check_load_is_known(&control.cluster, now).is_ok();
         control.cluster.check_slow_stores(now);
         control.cluster.check_group_stores(now);
         control.cluster.heat.forget_moves(now);
@@ -131,7 +135,9 @@ impl Schedulers {
             if self.hot.run(control, now, &self.targets) {
                 self.regions.drop_plan();
             }
-            self.regions.run(control, now, &self.targets, &self.hot);
+            if self.knows_load {
+                self.regions.run(control, now, &self.targets, &self.hot);
+            }
             self.balance_leaders(control, now);
             self.merges.run(control, now);
             split_buckets(control, now);
@@ -157,7 +163,7 @@ impl Schedulers {
     }
 
     fn balance_leaders(&mut self, control: &mut OperatorController, now: Time) {
-        if self.regions.waits_for_load(control, now, &self.hot) {
+        if !self.knows_load || self.regions.waits_for_load(control, now, &self.hot) {
             return;
         }
         let is_quiet = is_quiet(control, &self.hot);
@@ -231,7 +237,8 @@ impl Schedulers {
         if !self.is_prepared() {
             return preparation::awaited(cluster, now).map(|(_, refusal)| refusal);
         }
-        self.targets.exclusion(cluster, cluster.stores.get(store)?)
+        let excluded = self.targets.exclusion(cluster, cluster.stores.get(store)?);
+        excluded.or_else(|| check_load_is_known(cluster, now).err())
     }
 
     /// What the balance of load does about a store that has a share.

@@ -1,6 +1,6 @@
-//! Delays balancing until a new planner has learned about the stores and Regions.
+//! Delays balancing until a new planner has learned about the stores, the Regions and their load.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, REGIONS_REPORT_MS};
 use crate::explain::Subject;
 use crate::index::StoreLists;
 use crate::model::{StoreId, StoreState, Time};
@@ -55,6 +55,17 @@ pub(super) fn awaited(cluster: &Cluster, now: Time) -> Option<(StoreId, Refusal)
         let is_known = is_complete || known >= reported;
         (!is_known).then_some((store, Refusal::NotPrepared { store, reported, known }))
     })
+}
+
+/// Checks that replicas and leaders may move for their sizes and counts. An earlier PD leader may have left
+/// these uneven for the sake of the load, and a Region whose load is not known yet would pass for idle.
+pub(super) fn check_load_is_known(cluster: &Cluster, now: Time) -> Result<(), Refusal> {
+    let left_ms = REGIONS_REPORT_MS.saturating_sub(now.ms_since(cluster.began));
+    let is_unknown = left_ms > 0
+        && cluster.balances_load()
+        && cluster.stores.iter().any(|store| store.recorded_heartbeat.is_some())
+        && cluster.heat.has_busy_store();
+    if is_unknown { Err(Refusal::LoadUnknown { left_ms }) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use crate::index::{Slot, flag};
 use crate::model::{RegionId, Time};
 use crate::operator::{Cause, OperatorController, OperatorKind, OperatorPlan};
 use crate::refusal::Refusal;
-use crate::rules::ResolvedRule;
 
 /// Regions per run. With one run per second, a million Regions take two minutes.
 const REGIONS_PER_RUN: usize = 8_192;
@@ -41,9 +40,8 @@ impl SpreadReplicas {
     /// Looks at the next Regions, and starts moves within the limits.
     pub fn run(&mut self, control: &mut OperatorController, now: Time) {
         let cluster = &control.cluster;
-        let has_locations =
-            cluster.rules.all().iter().flat_map(|list| &list.rules).any(ResolvedRule::has_locations);
-        if !has_locations || !cluster.config.enable_location_replacement || now < self.run_at {
+        let spreads = cluster.rules.all().iter().flat_map(|list| &list.rules).any(|rule| rule.spreads);
+        if !spreads || !cluster.config.enable_location_replacement || now < self.run_at {
             return;
         }
         let mut free = FreeLocations::new(now);

@@ -47,7 +47,7 @@ fn scatter_all(cluster: &mut SimCluster, pause_ms: u64) {
     }
     cluster.run_until(600_000, "all operators ended", |c| {
         c.planner.operators().next().is_none()
-            && !(1..=REGIONS).any(|id| c.planner.is_scatter_queued(RegionId(id)))
+            && !(1..=REGIONS).any(|id| c.planner.is_scatter_awaited(c.now, RegionId(id)))
     });
     assert!(cluster.all_replicated());
 }
@@ -128,7 +128,7 @@ fn a_scatter_follows_a_move_of_the_balance_at_any_of_its_steps() {
         }
         assert_eq!(cluster.planner.operator(region).unwrap().id, moving.id);
         cluster.run_until(60_000, "the Region is scattered", |c| {
-            !c.planner.is_scatter_queued(region) && c.planner.operator(region).is_none()
+            !c.planner.is_scatter_awaited(c.now, region) && c.planner.operator(region).is_none()
         });
         assert_eq!(causes(&cluster, skipped, region), [Cause::ScatterRegion], "{step}");
         let stores = cluster.region(region.0).meta.peers.iter().map(|peer| peer.store.0);
@@ -158,7 +158,7 @@ fn a_scatter_does_not_queue_behind_the_operator_of_a_user() {
     let request = OperatorRequest::AddPeer { region: RegionId(1), store: StoreId(4) };
     cluster.planner.add_operator(cluster.now, request).unwrap();
     assert_eq!(scatter(&mut cluster, 1, "t"), Err(Refusal::OperatorRuns(RegionId(1))));
-    assert!(!cluster.planner.is_scatter_queued(RegionId(1)));
+    assert!(!cluster.planner.is_scatter_awaited(cluster.now, RegionId(1)));
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn store_limits_apply_to_regions_with_data_unless_the_client_skips_them() {
     let request =
         OperatorRequest::Scatter { region: RegionId(refused), group: "t".to_owned(), skips_limits: true };
     cluster.planner.add_operator(cluster.now, request).unwrap();
-    assert!(!cluster.planner.is_scatter_queued(RegionId(refused)));
+    assert!(!cluster.planner.is_scatter_awaited(cluster.now, RegionId(refused)));
 }
 
 /// A table of 50 Regions with data on the stores 1 to 3, whose scatter was requested once. Other Regions make
@@ -274,7 +274,9 @@ fn queued(config: Config) -> SimCluster {
 
 fn is_over(cluster: &SimCluster) -> bool {
     let planner = &cluster.planner;
-    (1..=50).map(RegionId).all(|id| !planner.is_scatter_queued(id) && planner.operator(id).is_none())
+    (1..=50)
+        .map(RegionId)
+        .all(|id| !planner.is_scatter_awaited(cluster.now, id) && planner.operator(id).is_none())
 }
 
 #[test]
@@ -312,7 +314,7 @@ fn queued_scatters_wait_during_a_halt_and_can_be_cancelled() {
     cluster.run(60_000);
     assert_eq!(cluster.operators_created(), created);
     cluster.planner.cancel_operator(cluster.now, RegionId(50)).unwrap();
-    assert!(!cluster.planner.is_scatter_queued(RegionId(50)) && !is_over(&cluster));
+    assert!(!cluster.planner.is_scatter_awaited(cluster.now, RegionId(50)) && !is_over(&cluster));
     cluster.send(Input::CancelAllOperators);
     assert!(is_over(&cluster));
 }

@@ -66,6 +66,7 @@ fn numbers(refusal: &Refusal) -> Numbers {
         | Refusal::SchedulerRemoved(_)
         | Refusal::SchedulerPaused { .. }
         | Refusal::CheckerPaused { .. }
+        | Refusal::LoadUnknown { .. }
         | Refusal::OperatorRuns(_)
         | Refusal::NoOperator(_)
         | Refusal::NothingToDo(_)
@@ -172,6 +173,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::SchedulerRemoved(_)
         | Refusal::SchedulerPaused { .. }
         | Refusal::CheckerPaused { .. }
+        | Refusal::LoadUnknown { .. }
         | Refusal::IdsLacking { .. }
         | Refusal::TooManySplits { .. }
         | Refusal::OperatorLimit { .. }

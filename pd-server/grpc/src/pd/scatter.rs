@@ -98,7 +98,7 @@ async fn get_operator(
     let cluster = session.cluster()?;
     let region = RegionId(request.region_id);
     // A queued scatter has no operator yet, but its client must keep waiting.
-    if cluster.plan(move |planner, _| planner.is_scatter_queued(region)).await? {
+    if cluster.plan(move |planner, now| planner.is_scatter_awaited(now, region)).await? {
         return Ok(wire::GetOperatorResponse {
             header: None,
             region_id: request.region_id,

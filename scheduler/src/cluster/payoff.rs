@@ -30,10 +30,8 @@ const OVERLOADED: f64 = 1.1;
 const HIDDEN: f64 = 0.5;
 /// A load is expected to last as long as it has lasted, but at most for this many seconds.
 const HORIZON_S_MAX: f64 = 86_400.0;
-/// Any move disturbs the Region's clients, and costs this many seconds of its work. A new replica also starts
-/// with a cold cache, which costs this many seconds of its reads more.
+/// Any move disturbs the Region's clients, and costs this many seconds of its work.
 const MOVE_S: f64 = 6.0;
-const COLD_S: f64 = 10.0;
 /// A transfer and a copy also cost this many seconds of the store's share, so that tiny Regions do not move
 /// in thousands.
 const TRANSFER_S: f64 = 0.12;
@@ -295,6 +293,6 @@ fn horizon_s(giver: &Level<'_>, taker: &Level<'_>, span_s: f64, now: Time) -> f6
 /// The levels are those in the kind of work that the move is for.
 fn cost(wanted: &LoadMove, (giver, taker): &Pair<'_>) -> f64 {
     let share = giver.record.fair.max(taker.record.fair);
-    let of_copy = |kib| share * COPY_S + kib as f64 / COPY_KIB_PER_S + wanted.work[WorkKind::Reads] * COLD_S;
+    let of_copy = |kib| share * COPY_S + kib as f64 / COPY_KIB_PER_S;
     wanted.work.0.iter().sum::<f64>() * MOVE_S + wanted.copy_kib.map_or(share * TRANSFER_S, of_copy)
 }

@@ -16,8 +16,6 @@ use crate::store_map::StoreMap;
 const WEIGHT_MIN: f64 = 0.001;
 /// Levels that differ by less than this count as equal when a store is chosen.
 const LEVEL_STEP: f64 = 0.05;
-/// A store from this level on is avoided even for Regions that are not hot.
-const BUSY_LEVEL: f64 = 1.25;
 /// A store whose capacity is known gets at most this part of it.
 const CAPACITY_PART: f64 = 0.8;
 /// From this level on, such a store is about at its capacity. Its reports cannot rise further to stand out
@@ -29,8 +27,6 @@ const SPANS: [(usize, f64); 8] =
     [(2, 7.0), (3, 6.5), (4, 6.0), (6, 5.3), (9, 4.7), (13, 4.3), (20, 4.0), (PERIODS, 3.3)];
 /// The history is too short to tell the noise well, so each evaluation has only this part in it.
 const NOISE_PART: f64 = 0.005;
-/// Stores report at different times, so this part of a change that they all share looks like noise.
-const TIDE_NOISE: f64 = 0.15;
 /// An imbalance counts when the distance of a level from 1, times the seconds for which it has lasted,
 /// reaches this. Hardly a move pays before.
 const IMBALANCE_MIN: f64 = 5.0;
@@ -247,8 +243,6 @@ impl Cluster {
             }
         }
         let per_work = sums.map(|(work, weight)| if work > 0.0 { weight / work } else { 0.0 });
-        let tide = range(&per_work[..4]);
-        let tide = if tide.0 > 0.0 { 1.0 - tide.0 / tide.1 } else { 0.0 };
         let regions: u64 = members.iter().map(|member| self.working_regions(member.store, kind, peers)).sum();
 
         let even = self.config.scheduler_settings.hot_balance.even_level();
@@ -262,7 +256,7 @@ impl Cluster {
             let mean_noise = old_noise + (step - old_noise) * NOISE_PART;
             let fair = total * weight / sums[0].1;
             let mut level = Record {
-                noise: step.max(mean_noise).max(tide * TIDE_NOISE),
+                noise: step.max(mean_noise),
                 mean_noise,
                 peers,
                 fair,
@@ -321,7 +315,7 @@ impl Cluster {
     }
 
     /// Ranks a store for this much more load, the best with the lowest number. Unless it is that of a hot
-    /// Region, all stores rank alike that are not clearly busy.
+    /// Region, all stores rank alike.
     pub fn load_rank(&self, store: StoreId, more: Measures) -> u64 {
         if more == Measures::default() {
             return 0;
@@ -330,7 +324,7 @@ impl Cluster {
             let level = level.filter(|_| more > 0.0)?;
             let is_hot =
                 more >= (level.record.fair * STORE_PART_MIN).max(level.record.mean_region * HOT_RATIO);
-            (is_hot || level.now > BUSY_LEVEL && level.pressure() > 0.0).then(|| level.with(more).now)
+            is_hot.then(|| level.with(more).now)
         };
         let levels = self.standing(store).into_iter().zip(self.heat.work(more).0).filter_map(if_hot);
         (levels.fold(0.0, f64::max) / LEVEL_STEP) as u64

@@ -1,10 +1,9 @@
 //! Keeps the loads of the stores current while Regions move, whether an operator or an election moves them.
 
 use super::footprint::{Evidence, Footprint, Places};
-use super::hottest::NEW_LOAD_FACTOR;
 use super::{Heat, Hottest, INTERVALS_S, StoreHeat};
 use crate::index::{Index, ListRole, Slot, flag};
-use crate::model::{Load, LoadKind, RegionId, StoreId, StoreTraffic, Time, Traffic};
+use crate::model::{Load, LoadKind, StoreId, Time, Traffic};
 
 /// After a Region has moved, reports show only a part of its load, so the planner goes by what it knew
 /// before. In ms: a little more than the time between two Region heartbeats.
@@ -12,10 +11,6 @@ const CARRIED_MS: u64 = 70_000;
 /// Beyond this number, only the loads of hot Regions are carried. The others seem idle until their next
 /// heartbeat.
 const CARRIED_MAX: usize = 16_384;
-/// The arrivals that a store's next report is checked for.
-const ARRIVALS_MAX: usize = 256;
-/// Even a store that cannot keep up serves this part of a Region's reads.
-const SERVED_PART_MIN: f64 = 0.15;
 /// A Region that has been silent for this many seconds, and for longer than its last interval, hibernates.
 const SILENT_S: u64 = 90;
 
@@ -26,14 +21,6 @@ pub(super) struct Carried {
     /// When it has last moved. That does not renew the evidence in the footprint.
     since: Time,
     pub was_hot: bool,
-}
-
-/// The reads that a hot Region should have brought to a store.
-#[derive(Clone, Debug)]
-pub(super) struct Arrival {
-    region: RegionId,
-    read: Load,
-    at: Time,
 }
 
 impl Carried {
@@ -128,61 +115,9 @@ impl Heat {
         for (store, by) in before.shift(&after) {
             let heat = self.stores.get_or_insert_with(store, StoreHeat::default);
             heat.gauge.change(self.prices.work(by), now);
-            heat.arrivals.retain(|arrival| arrival.region != region);
-            let read = by.load(LoadKind::Read);
-            if was_hot && read.bytes > 0.0 && heat.arrivals.len() < ARRIVALS_MAX {
-                heat.arrivals.push(Arrival { region, read, at: now });
-            }
         }
         if was_hot || self.carried.len() < CARRIED_MAX || self.carried.contains_key(&region) {
             self.carried.insert(region, Carried { footprint: after, since: now, was_hot });
-        }
-    }
-
-    /// The reads of Regions whose load has ended while they came to the store.
-    pub(super) fn ended_arrivals(&mut self, traffic: &StoreTraffic, began: Time) -> Load {
-        let (store, mut ended) = (traffic.store, Load::default());
-        let Some(heat) = self.stores.get_mut(store) else { return ended };
-        for Arrival { region, read, .. } in heat.arrivals.extract_if(.., |arrival| arrival.at <= began) {
-            let listed = traffic.regions.iter().find(|(listed, _)| *listed == region);
-            let shown = listed.map(|(_, reads)| Load::of(*reads, traffic.interval_s)).unwrap_or_default();
-            if shown.bytes < read.bytes * SERVED_PART_MIN {
-                ended = ended.with(read, |sum, read| sum + read);
-                self.carried.entry(region).and_modify(|it| _ = it.reads_reported(store, shown, began));
-            }
-        }
-        ended
-    }
-
-    /// True if the Region has just moved, and is no longer read on this store.
-    pub(super) fn has_left(&self, region: RegionId, store: StoreId) -> bool {
-        self.carried.get(&region).is_some_and(|it| it.footprint.on(store).load(LoadKind::Read).bytes == 0.0)
-    }
-
-    /// Since when a Region that a store begins to list has had these reads. None if they are new.
-    pub(super) fn known_since(
-        &self,
-        region: RegionId,
-        store: StoreId,
-        read: Load,
-        index: &Index,
-    ) -> Option<Time> {
-        let known = self.footprint(index.find(region)?, index)?;
-        let is_same = known.on(store).load(LoadKind::Read).bytes * NEW_LOAD_FACTOR >= read.bytes;
-        is_same.then_some(known.evidence.read_since)
-    }
-
-    /// The store no longer lists these Regions as read, although their last heartbeats may still show many
-    /// reads.
-    pub(super) fn reads_ended(&mut self, store: StoreId, regions: &[RegionId], index: &Index, now: Time) {
-        for region in regions {
-            let known = index.find(*region).and_then(|slot| self.footprint(slot, index));
-            if let Some(mut footprint) = known.filter(|known| known.leader() == Some(store))
-                && self.carried.len() < CARRIED_MAX
-            {
-                footprint.replicas.iter_mut().for_each(|(.., read)| *read = Load::default());
-                self.carried.entry(*region).or_insert(Carried { footprint, since: now, was_hot: false });
-            }
         }
     }
 

@@ -6,12 +6,12 @@ use crate::model::{Load, RegionId, Time, Traffic};
 
 /// Regions that are kept per store and kind of load. When the table is full, the Region with the lowest load
 /// leaves.
-pub(super) const REGIONS_MAX: usize = 64;
+const REGIONS_MAX: usize = 64;
 
 /// The mean load of a Region covers about this many reports.
 const MEAN_REPORTS: u64 = 3;
 /// A load that rises or falls by this factor is a new load.
-pub(super) const NEW_LOAD_FACTOR: f64 = 2.0;
+const NEW_LOAD_FACTOR: f64 = 2.0;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HotRegion {
@@ -47,11 +47,6 @@ impl Hottest {
         if let Some(hot) = self.0.get_mut(&region) {
             hot.reports = 0;
         }
-    }
-
-    /// The load of a Region that has just been listed is older than that.
-    pub fn set_since(&mut self, region: RegionId, since: Time) {
-        self.0.entry(region).and_modify(|hot| hot.since = since);
     }
 
     pub fn retain(&mut self, stays: impl Fn(RegionId) -> bool) {

@@ -22,7 +22,7 @@ use crate::model::{
     Load, LoadKind, RegionId, RegionMeta, RegionReport, StoreId, StoreTraffic, Time, Traffic,
 };
 use crate::store_map::StoreMap;
-use following::{Arrival, Carried};
+use following::Carried;
 pub(crate) use footprint::{Evidence, Footprint, Places, places};
 pub(crate) use gauge::{Gauge, HISTORY_S, IDLE_WORK, PERIOD_S, PERIODS};
 use hottest::{HotRegion, Hottest};
@@ -48,9 +48,6 @@ pub(crate) const HOT_RATES_MIN: Traffic = Traffic { bytes: 100, keys: 10, querie
 const STORES_PART: usize = 32;
 /// A store serves follower reads if its followers have more than this part of the reads that it lists.
 const FOLLOWER_PART_MIN: f64 = 0.25;
-/// A Region whose CPU use is unknown needs at most this many times as much for a byte as the whole cluster.
-/// The rest of its store's CPU use belongs to no Region, like that of `ANALYZE`, and does not move.
-const CPU_RATIO_MAX: f64 = 2.0;
 /// No Region reaches this load.
 const UNREACHED: Traffic =
     Traffic { bytes: u64::MAX, keys: u64::MAX, queries: u64::MAX, cpu_percent: u64::MAX };
@@ -88,7 +85,6 @@ struct StoreHeat {
     gauge: Gauge,
     /// The mean of its last few reports. None before the first.
     load: Option<Measures>,
-    arrivals: Vec<Arrival>,
     reads: Hottest,
     writes: Hottest,
     /// The CPU use for each byte per second that is read from a Region whose own CPU use is not known.
@@ -234,44 +230,17 @@ impl Heat {
             self.least_stays_for -= 1;
         }
 
-        let ended = self.ended_arrivals(traffic, began).with(self.fallen_reads(traffic), |a, b| a + b);
-        let ended = self.work(Measures::of(ended, Load::default()))[WorkKind::Reads];
         let work = self.work(Measures::of(read, written));
         let total = self.work(self.total)[WorkKind::Reads];
         let heat = self.stores.get_or_insert_with(store, StoreHeat::default);
-        heat.gauge.report(work, ended, total, seconds, now);
+        heat.gauge.report(work, total, seconds, now);
         self.reads_reported(traffic, read, began, index);
-    }
-
-    /// The reads of the store's hot Regions that have fallen steeply in this report, without having moved.
-    fn fallen_reads(&self, traffic: &StoreTraffic) -> Load {
-        let Some(heat) = self.stores.get(traffic.store) else { return Load::default() };
-        let mut fallen: BTreeMap<RegionId, Load> =
-            heat.reads.iter().map(|(id, hot)| (id, hot.mean)).collect();
-        for (region, reads) in &traffic.regions {
-            let bytes = Load::of(*reads, traffic.interval_s).bytes;
-            if fallen.get(region).is_some_and(|known| bytes * hottest::NEW_LOAD_FACTOR >= known.bytes) {
-                fallen.remove(region);
-            }
-        }
-        fallen.retain(|region, _| !self.has_left(*region, traffic.store));
-        fallen.values().fold(Load::default(), |sum, load| sum.with(*load, |sum, load| sum + load))
     }
 
     /// Handles the reads of a store's Regions, which it has counted from `began` on. `total` has all its
     /// reads.
     fn reads_reported(&mut self, traffic: &StoreTraffic, total: Load, began: Time, index: &Index) {
         let (store, seconds, least, now) = (traffic.store, traffic.interval_s, self.least_read, self.now);
-        let Some(known) = self.stores.get(store) else { return };
-        let is_new =
-            |(region, load): &(RegionId, Load)| load.reaches(least) && known.reads.get(*region).is_none();
-        let new =
-            traffic.regions.iter().map(|(region, reads)| (*region, Load::of(*reads, seconds))).filter(is_new);
-        let older: Vec<(RegionId, Time)> = new
-            .take(hottest::REGIONS_MAX)
-            .filter_map(|(region, load)| Some((region, self.known_since(region, store, load, index)?)))
-            .collect();
-
         let Some(heat) = self.stores.get_mut(store) else { return };
         let role = |region: RegionId| index.role_on(index.find(region)?, store);
         let (mut loads, mut rest) = (BTreeMap::new(), total);
@@ -289,13 +258,8 @@ impl Heat {
                 rest = if load.cpu_percent > 0.0 { rest.with(load, |rest, load| rest - load) } else { rest };
             }
         }
-        heat.cpu_per_byte =
-            (rest.cpu_percent.max(0.0) / rest.bytes.max(1.0)).min(self.cpu_per_byte * CPU_RATIO_MAX);
+        heat.cpu_per_byte = rest.cpu_percent.max(0.0) / rest.bytes.max(1.0);
         heat.follower_reads = of_followers > of_all * FOLLOWER_PART_MIN;
-        let is_over = |(region, hot): &(RegionId, &HotRegion)| {
-            !loads.contains_key(region) && hot.mean.with(hot.mean, |mean, _| mean / 2.0).reaches(least)
-        };
-        let ended: Vec<RegionId> = heat.reads.iter().filter(is_over).map(|(region, _)| region).collect();
         let mut changed: Vec<RegionId> =
             heat.reads.iter().chain(heat.writes.iter()).map(|(region, _)| region).collect();
         heat.reads.retain(|region| loads.contains_key(&region));
@@ -305,12 +269,10 @@ impl Heat {
             changed.push(region);
         }
         heat.unlisted_bytes = heat.reads.least_bytes().unwrap_or(least.bytes as f64);
-        older.into_iter().for_each(|(region, since)| heat.reads.set_since(region, since));
         // Most of these Regions were hot before, too.
         changed.sort_unstable();
         changed.dedup();
         changed.into_iter().for_each(|region| self.update_flag(region, index));
-        self.reads_ended(store, &ended, index, now);
     }
 
     /// The present writes to all learners on a store, by the reports of their leaders. This replaces the

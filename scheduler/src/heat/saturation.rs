@@ -58,8 +58,6 @@ pub(super) struct Sample {
     pub served: f64,
     /// The sum of the reads that Regions have brought and taken away so far.
     pub moved: f64,
-    /// The reads of Regions whose load has ended in this period.
-    pub ended: f64,
     /// The reads that all stores have served.
     pub total: f64,
 }
@@ -100,14 +98,6 @@ impl Saturation {
         let served = self.samples.front().map_or(0.0, |last| last.served);
         let recent = self.samples.iter().take(FILLING_PERIODS);
         recent.fold((0.0, 0.0), |(got, rise), it| (got.max(moved - it.moved), rise.max(served - it.served)))
-    }
-
-    /// The reads that a store with a limit would have served in the last period, had no snapshot been in the
-    /// way.
-    pub(super) fn undisturbed(&self) -> Option<f64> {
-        let (limit, last) = self.limit().zip(self.samples.front())?;
-        let recent = self.samples.iter().take(MISSING_PERIODS);
-        Some(recent.map(|it| (it.unexplained() + last.moved).min(limit)).fold(last.served, f64::max))
     }
 
     /// The reports have had a gap, so later ones cannot be compared with earlier ones.
@@ -153,7 +143,7 @@ impl Saturation {
     /// The level at which the reports have stayed although the store got more.
     fn plateau(&self) -> Option<Shortfall> {
         let recent = self.samples.iter().take(MISSING_PERIODS);
-        let mut expected = recent.map(|it| it.moved).reduce(f64::min)?;
+        let expected = recent.map(|it| it.moved).reduce(f64::min)?;
         let present = self.peak(0);
         let (mut highest, mut rise) = (0.0_f64, 0.0_f64);
         for (age, sample) in self.samples.iter().enumerate() {
@@ -171,7 +161,6 @@ impl Saturation {
             {
                 return Some(Shortfall { reads: highest, missing });
             }
-            expected -= sample.ended;
         }
         None
     }
@@ -214,7 +203,6 @@ impl Saturation {
             served: mean(|it| it.served),
             moved: mean(|it| it.moved),
             total: mean(|it| it.total),
-            ended: 0.0,
         })
     }
 
@@ -240,9 +228,8 @@ mod tests {
     fn after(phases: &[(usize, f64, f64)]) -> (Option<f64>, bool) {
         let mut saturation = Saturation::default();
         let phases = [(6, 0.0, 0.5)].iter().chain(phases);
-        let samples = phases.flat_map(|&(count, moved, served)| {
-            vec![Sample { served, moved, ended: 0.0, total: 2.0 }; count]
-        });
+        let samples =
+            phases.flat_map(|&(count, moved, served)| vec![Sample { served, moved, total: 2.0 }; count]);
         (1..).zip(samples).for_each(|(nth, sample)| saturation.add(sample, Time(nth * 10_000)));
         (saturation.limit(), saturation.is_confirmed())
     }
@@ -278,7 +265,7 @@ mod tests {
             for nth in 0..16 {
                 let (served, moved, total) = if nth < 8 { (0.5, 0.0, 2.0) } else { (served, 0.06, total) };
                 let served = served + [0.01, -0.01][nth % 2];
-                saturation.add(Sample { served, moved, ended: 0.0, total }, Time(nth as u64 * 10_000));
+                saturation.add(Sample { served, moved, total }, Time(nth as u64 * 10_000));
             }
             saturation.limit().is_some()
         };
@@ -293,7 +280,7 @@ mod tests {
         for nth in 0..80 {
             let moved = if nth < 5 { 0.0 } else { 0.05 };
             let total = if nth < 75 { 2.0 } else { 1.8 };
-            saturation.add(Sample { served: 0.5 + moved, moved, ended: 0.0, total }, Time(nth * 10_000));
+            saturation.add(Sample { served: 0.5 + moved, moved, total }, Time(nth * 10_000));
             assert_eq!(saturation.limit(), None);
         }
     }

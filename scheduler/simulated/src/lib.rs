@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use scheduler::{
-    Command, Config, DownPeer, Effect, IdRange, Input, NodeState, Peer, PeerId, PeerRole, Planner,
-    RegionEpoch, RegionId, RegionMeta, RegionReport, SlowTrend, StoreEvent, StoreId, StoreLabel, StoreMeta,
-    StoreStats, Time,
+    Command, Config, DownPeer, Effect, EndReason, IdRange, Input, NodeState, OperatorChange, OperatorEvent,
+    Peer, PeerId, PeerRole, Planner, RegionEpoch, RegionId, RegionIndex, RegionMeta, RegionReport, SlowTrend,
+    StoreEvent, StoreId, StoreLabel, StoreMeta, StoreStats, StoreWeights, Time,
 };
 
 pub use chance::Chance;
@@ -69,6 +69,9 @@ pub struct SimStore {
     /// With limited bandwidth, the store needs this many times as long as others to receive a snapshot.
     pub slowness: u64,
     pub cpu: SimCpu,
+    pub weights: StoreWeights,
+    /// Its part of the reads of a Region whose voters share them, relative to the other stores.
+    pub nearby_clients: f64,
     /// When the store will have received all its snapshots, if the bandwidth is limited.
     receives_until: Time,
     /// The same for the snapshots that it sends.
@@ -228,6 +231,8 @@ impl SimCluster {
             stale_replicas: 0,
             slowness: 1,
             cpu: SimCpu::default(),
+            weights: StoreWeights::default(),
+            nearby_clients: 1.0,
             receives_until: Time(0),
             sends_until: Time(0),
         };
@@ -250,6 +255,11 @@ impl SimCluster {
         let label = |(key, value): &(&str, &str)| StoreLabel { key: (*key).into(), value: (*value).into() };
         self.stores.get_mut(&StoreId(id)).unwrap().labels = labels.iter().map(label).collect();
         self.send_store_meta(id);
+    }
+
+    pub fn weigh(&mut self, id: u64, weights: StoreWeights) {
+        self.store(id).weights = weights;
+        self.send(Input::StoreWeights { store: StoreId(id), weights });
     }
 
     pub fn kill(&mut self, id: u64) {
@@ -298,14 +308,7 @@ impl SimCluster {
     /// Starts a new planner. Like a new leader of PD, it gets the configuration, the stores, the placement
     /// rules and the label rules from the records. It learns the Regions from heartbeats.
     pub fn new_planner(&mut self, seed: u64) {
-        let planner = Planner::new(self.planner.config().clone(), seed, self.now);
-        let old = std::mem::replace(&mut self.planner, planner);
-        let ids: Vec<u64> = self.stores.keys().map(|s| s.0).collect();
-        for id in ids {
-            self.send_store_meta(id);
-        }
-        self.send(Input::Rules(old.rules().as_ref().clone()));
-        self.send(Input::Labels(old.labels().as_ref().clone()));
+        self.replace_planner(Planner::new(self.planner.config().clone(), seed, self.now));
         for store in self.stores.values_mut() {
             store.heartbeat_at = self.now;
         }
@@ -318,12 +321,41 @@ impl SimCluster {
     /// recorded times of the last heartbeats, and the stores report one after another.
     pub fn fail_over(&mut self, seed: u64) {
         self.new_planner(seed);
+        self.send_recorded_heartbeats();
+        for (id, store) in &mut self.stores {
+            store.heartbeat_at = self.now.after_ms((seed ^ id.0).wrapping_mul(7_919) % 5_000);
+        }
+    }
+
+    /// Like `fail_over`, but to a follower that knows the Regions, and not their load. As with TiKV, stores
+    /// and Regions report within their usual intervals.
+    pub fn fail_over_to_follower(&mut self, seed: u64) {
+        let (mut known, mut chance) = (RegionIndex::default(), Chance(seed));
+        for region in self.regions.values_mut() {
+            known.put(Time(0), &region.report).unwrap();
+            if region.heartbeat_at > self.now.after_ms(self.region_interval_ms) {
+                region.heartbeat_at = self.now.after_ms(chance.below(self.region_interval_ms));
+            }
+        }
+        self.replace_planner(Planner::with_regions(self.planner.config().clone(), seed, self.now, known));
+        self.send_recorded_heartbeats();
+    }
+
+    fn replace_planner(&mut self, planner: Planner) {
+        let old = std::mem::replace(&mut self.planner, planner);
+        let stores: Vec<_> = self.stores.iter().map(|(id, store)| (id.0, store.weights)).collect();
+        for (id, weights) in stores {
+            self.send_store_meta(id);
+            self.weigh(id, weights);
+        }
+        self.send(Input::Rules(old.rules().as_ref().clone()));
+        self.send(Input::Labels(old.labels().as_ref().clone()));
+    }
+
+    fn send_recorded_heartbeats(&mut self) {
         let heard: Vec<(StoreId, Time)> = self.stores.iter().map(|(id, s)| (*id, s.heard)).collect();
         for (store, heard) in heard {
             self.send(Input::RecordedHeartbeat { store, heard });
-        }
-        for (id, store) in &mut self.stores {
-            store.heartbeat_at = self.now.after_ms((seed ^ id.0).wrapping_mul(7_919) % 5_000);
         }
     }
 
@@ -523,6 +555,16 @@ impl SimCluster {
                     config.scheduler_settings.range_jobs.retain(|known| known.id != *job);
                     self.planner.handle_config(self.now, config);
                 }
+            }
+            Effect::Operator(OperatorEvent { operator, what: OperatorChange::Ended(reason), .. }) => {
+                let is_new = matches!(self.effects.last(), Some(Effect::Operator(last))
+                    if last.operator == *operator && last.at == self.now && matches!(last.what, OperatorChange::Created(_)));
+                let is_impossible = matches!(reason, EndReason::StepImpossible { .. });
+                assert!(
+                    !(is_new && is_impossible),
+                    "an operator was created in vain: {:?} {reason}",
+                    self.effects.last()
+                );
             }
             // A test that has affinity groups records their stores itself.
             Effect::Operator(_) | Effect::AffinityStores { .. } | Effect::Store(_) => {}

@@ -283,12 +283,13 @@ impl SimCluster {
                 meter.reported = self.regions.get(id).map(|region| (region.report.leader.store, now));
             }
             let factor = meter.deviation.exp();
-            let readers = if load.has_follower_reads { self.planner.config().max_replicas } else { 1 };
-            meters.rates.0.push((
-                *id,
-                load.read as f64 * factor / readers as f64,
-                load.written as f64 * factor,
-            ));
+            let shared = self.regions.get(id).filter(|_| load.has_follower_reads);
+            let of_leader = shared.map_or(1.0, |SimRegion { report, .. }| {
+                let clients = |peer: &Peer| self.stores[&peer.store].nearby_clients;
+                let voters = report.meta.peers.iter().filter(|peer| peer.role != PeerRole::Learner);
+                clients(&report.leader) / voters.map(clients).sum::<f64>()
+            });
+            meters.rates.0.push((*id, load.read as f64 * factor * of_leader, load.written as f64 * factor));
             factors.push((factor, if now < meter.cold_until { COLD_FACTOR } else { 1.0 }));
         }
         meters.basis = (self.regions.version, self.loads.clone());
@@ -321,7 +322,8 @@ impl SimCluster {
             };
             let peers = report.meta.peers.iter().filter(has_data);
             let (factor, cpu_factor) = factors(nth);
-            let part = factor / report.meta.peers.iter().filter(is_read).filter(has_data).count() as f64;
+            let clients = |peer: &Peer| self.stores[&peer.store].nearby_clients;
+            let all_clients: f64 = peers.clone().filter(is_read).map(clients).sum();
             for peer in peers {
                 let work = stores.entry(peer.store).or_default();
                 work.written += load.written as f64 * factor;
@@ -329,6 +331,7 @@ impl SimCluster {
                     work.written_as_leader += load.written as f64 * factor;
                 }
                 if is_read(&peer) {
+                    let part = factor * clients(peer) / all_clients;
                     let cpu_s = load.cores() * part * cpu_factor * self.stores[&peer.store].cpu.slowness;
                     work.reads.push((*id, load.read as f64 * part, cpu_s));
                     work.cpu_s += cpu_s;

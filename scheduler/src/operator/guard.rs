@@ -55,9 +55,14 @@ pub(super) fn check_start(
     cluster: &Cluster,
     now: Time,
 ) -> Result<(), Refusal> {
+    let known = |id| cluster.stores.get(id).ok_or(Refusal::UnknownStore(id));
     for (nth, step) in steps.iter().enumerate() {
+        // A running operator waits for a store that may be restarting, but a new one need not count on it.
+        if let Step::AddLearner(peer) = step {
+            known(peer.store)?.check_connected(now, &cluster.config)?;
+        }
         if let Err(StepBlock::StoreLost(id)) = check_stores(step, &steps[..nth], cluster, now) {
-            let store = cluster.stores.get(id).ok_or(Refusal::UnknownStore(id))?;
+            let store = known(id)?;
             store.check_connected(now, &cluster.config)?;
             store.check_not_held()?;
             check_leaders_allowed(cluster, store)?;

@@ -387,3 +387,17 @@ fn a_move_survives_the_stale_down_time_that_its_new_leader_reports() {
     let ended = cluster.operator_log().find(|event| matches!(event.what, OperatorChange::Ended(_)));
     assert!(ended.is_none(), "{ended:?}");
 }
+
+#[test]
+fn many_tiny_regions_are_spread_although_the_sizes_are_even() {
+    let mut cluster = SimCluster::new(Config::default(), 7, 9);
+    let large = (0..810).map(|n| ((0..3).map(|nth| (n + nth) % 9 + 1).collect(), 256));
+    cluster.add_regions(&large.chain(vec![(vec![1, 2, 3], 0); 1_500]).collect::<Vec<_>>());
+    cluster.run(300_000);
+    let counts = (1..=9).map(|store| cluster.regions.held(StoreId(store)).replicas);
+    assert!(counts.max() <= Some(770 * 3 / 2));
+    assert_eq!(cluster.moved_bytes, 0, "no data is copied");
+    let before = cluster.operators_created();
+    cluster.run(60_000);
+    assert_eq!(cluster.operators_created(), before, "a quiet cluster stays quiet");
+}

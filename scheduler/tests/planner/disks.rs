@@ -79,3 +79,21 @@ fn disk_space_is_counted_after_compression() {
     comes_to_rest(&mut cluster);
     assert!(cluster.sizes_even(), "{:?}", cluster.sizes_mib());
 }
+
+/// The disk is 75 % full, and a compaction takes 8 % more for a minute. Later, other files do so for good.
+#[test]
+fn a_disk_gives_replicas_away_only_for_lasting_use() {
+    let mut cluster = SimCluster::new(unlimited(), 7, 6);
+    cluster.add_regions(&spread(6, 300, 512));
+    set_capacity(&mut cluster, 1, 100 << 10);
+    for _ in 0..3 {
+        cluster.run(20_000);
+        cluster.store(1).other_bytes = 8 << 30;
+        cluster.run(60_000);
+        cluster.store(1).other_bytes = 0;
+    }
+    cluster.run(20_000);
+    assert_eq!(cluster.copies, 0);
+    cluster.store(1).other_bytes = 8 << 30;
+    cluster.run_until(120_000, "the disk is relieved", |c| used_percent(c, 1) + 8 <= 80);
+}

@@ -1,7 +1,10 @@
 //! Location labels: replicas in different locations stay in different locations, whatever moves them.
 
 use crate::simulated::SimCluster;
-use scheduler::{Config, KeyRange, NodeState, Rate, Refusal, RefusalKind, RegionId, StoreId, StoreLimit};
+use scheduler::{
+    Config, Input, KeyRange, LabelConstraint, NodeState, Peer, PeerId, PlacementRule, PlacementRules, Rate,
+    Refusal, RefusalKind, RegionId, StoreId, StoreLimit, TargetRole,
+};
 
 fn with_zones() -> Config {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
@@ -242,4 +245,63 @@ fn the_isolation_level_lets_a_replica_of_a_removed_store_stay_in_its_zone() {
     cluster.set_state(5, NodeState::Removed);
     cluster.run_until(60_000, "three voters", SimCluster::all_replicated);
     assert!(cluster.all_hold(8));
+}
+
+/// One rule for all keys without location labels, as TiDB writes it for a placement policy.
+fn set_policy(cluster: &mut SimCluster, label_constraints: Vec<LabelConstraint>) {
+    let rule =
+        PlacementRule { label_constraints, ..PlacementRule::new("pd", "policy", TargetRole::Voter, 3) };
+    cluster.send(Input::Rules(PlacementRules::new(vec![rule], Vec::new()).unwrap()));
+}
+
+#[test]
+fn a_rule_without_location_labels_keeps_its_zones_through_a_scale_out_a_drain_and_a_repair() {
+    let mut cluster = in_three_zones(Config { max_store_down_time_ms: 60_000, ..with_zones() }, 120);
+    set_policy(&mut cluster, Vec::new());
+    (7..=9).for_each(|store| add_to_zone(&mut cluster, store));
+    run_apart(&mut cluster, 60_000);
+    assert!(cluster.sizes_even(), "{:?}", cluster.sizes_mib());
+    cluster.set_state(1, NodeState::Removing);
+    cluster.kill(2);
+    run_apart(&mut cluster, 180_000);
+    assert!(cluster.all_replicated() && sharing(&cluster) == 0);
+}
+
+#[test]
+fn a_rule_without_location_labels_moves_nothing_only_to_spread_it() {
+    let mut cluster = SimCluster::new(with_zones(), 7, 6);
+    (1..=6).for_each(|store| add_to_zone(&mut cluster, store));
+    set_policy(&mut cluster, Vec::new());
+    let crowded = |n: u64| ([0, 3, 1].map(|nth| (n + nth) % 6 + 1).to_vec(), 20);
+    cluster.add_regions(&(0..120).map(crowded).collect::<Vec<_>>());
+    cluster.run(180_000);
+    assert_eq!((sharing(&cluster), cluster.copies), (120, 0));
+}
+
+#[test]
+fn a_rule_that_asks_for_one_zone_gets_it() {
+    let mut cluster = in_three_zones(with_zones(), 60);
+    [7, 10].into_iter().for_each(|store| add_to_zone(&mut cluster, store));
+    set_policy(&mut cluster, vec![LabelConstraint::is("zone", "z1")]);
+    cluster.run_until(120_000, "all is in z1", |c| ![2, 3, 5, 6].into_iter().any(|store| c.holds_any(store)));
+    cluster.set_state(1, NodeState::Removing);
+    cluster.run_until(60_000, "a drain within the zone", |c| !c.holds_any(1));
+}
+
+#[test]
+fn a_drain_does_not_promote_a_learner_that_was_left_in_another_zone() {
+    let mut cluster = SimCluster::new(with_zones(), 7, 6);
+    (1..=6).for_each(|store| add_to_zone(&mut cluster, store));
+    cluster.add_regions(&[(vec![2, 3, 1], 20)]);
+    cluster
+        .regions
+        .get_mut(&RegionId(1))
+        .unwrap()
+        .report
+        .meta
+        .peers
+        .push(Peer::learner(PeerId(99), StoreId(5)));
+    cluster.set_state(1, NodeState::Removing);
+    cluster.run_until(60_000, "three voters", SimCluster::all_replicated);
+    assert_eq!((sharing(&cluster), cluster.copies), (0, 1));
 }

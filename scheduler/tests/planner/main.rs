@@ -31,6 +31,7 @@ mod snapshot_pacing;
 mod stale_reports;
 mod step_check;
 mod switches;
+mod urgency;
 mod witnesses;
 
 use simulated_stores as simulated;

@@ -299,3 +299,17 @@ fn regions_that_the_stores_would_split_again_do_not_merge() {
 fn stores_that_keep_large_regions_allow_large_merges() {
     assert_eq!(sizes_mib(&raised_limit(200, &[1_000, 150, 150, 1_000])), [1_000, 300, 1_000]);
 }
+
+/// The leader of an idle Region reports late that a peer is down.
+#[test]
+fn no_merge_starts_that_would_need_a_disconnected_store() {
+    let mut cluster = SimCluster::new(Config { split_merge_interval_ms: 90_000, ..soon() }, 1, 4);
+    cluster.region_interval_ms = 600_000;
+    cluster.add_regions(&[(vec![1, 2, 3], 1), (vec![1, 2, 4], 100)]);
+    cluster.run(5_000);
+    cluster.kill(4);
+    cluster.run(150_000);
+    assert!(cluster.operator_log().all(|event| event.kind != OperatorKind::Merge));
+    cluster.revive(4);
+    cluster.run_until(120_000, "one region", |c| c.regions.len() == 1);
+}

@@ -452,3 +452,44 @@ fn a_job_runs_although_an_earlier_one_had_its_id() {
     }
     assert!(replicas(&cluster).into_values().all(|count| count > 0), "{:?}", replicas(&cluster));
 }
+
+/// Scatters all Regions, and lets the stores carry out no command for this time, as a busy TiKV does.
+fn scatter_while_busy(cluster: &mut SimCluster, busy_ms: u64) {
+    cluster.deaf = true;
+    (1..=REGIONS).for_each(|region| _ = scatter(cluster, region, "table 1").unwrap());
+    cluster.run(busy_ms);
+    cluster.deaf = false;
+}
+
+fn no_client_waits(cluster: &SimCluster) -> bool {
+    let planner = &cluster.planner;
+    !(1..=REGIONS)
+        .map(RegionId)
+        .any(|id| planner.operator(id).is_some() || planner.is_scatter_awaited(cluster.now, id))
+}
+
+#[test]
+fn a_scatter_outlasts_a_busy_store() {
+    let mut cluster = table(quiet(), 3);
+    scatter_while_busy(&mut cluster, 30_000);
+    cluster.run_until(20_000, "no client waits", no_client_waits);
+    assert_eq!(leaders(&cluster), [20; 3]);
+}
+
+#[test]
+fn a_scatter_that_fails_is_planned_again_while_its_client_waits() {
+    let mut cluster = table(quiet(), 3);
+    cluster.store(3).refuses_leaders = true;
+    scatter_while_busy(&mut cluster, 0);
+    cluster.run_until(120_000, "no client waits", no_client_waits);
+    assert_eq!(leaders(&cluster), [30, 30, 0]);
+}
+
+#[test]
+fn a_scatter_that_keeps_failing_is_left_to_the_balance() {
+    let mut cluster = table(quiet(), 4);
+    scatter_while_busy(&mut cluster, 900_000);
+    assert!(no_client_waits(&cluster));
+    cluster.send(Input::Config(Config::default()));
+    cluster.run_until(120_000, "all is even", |c| c.leaders_within_one() && c.sizes_even());
+}

@@ -24,7 +24,12 @@ async fn three_stores_join_three_and_every_region_stays_in_three_zones() -> Resu
     }
     let mut scenario = Scenario::start_with(options).await?;
     let scattered = Instant::now();
-    scenario.sql().split_table("accounts", 32).await?;
+    scenario.sql().split_table("accounts", 16).await?;
+    // TiDB writes the rule of this policy without location labels.
+    scenario.sql().create_table("orders", 64).await?;
+    let policy = "CREATE PLACEMENT POLICY three FOLLOWERS = 2; ALTER TABLE orders PLACEMENT POLICY = three";
+    scenario.sql().run(if scenario.is_ours() { policy } else { "SELECT 1" }).await?;
+    scenario.sql().split_table("orders", 32).await?;
     scenario.settled(3).await?;
     let mut stores = scenario.store_ids().await?;
     stores.extend(scenario.add_tikv(&ZONES).await?);
@@ -89,6 +94,45 @@ async fn a_drained_store_becomes_a_tombstone() -> Result<()> {
         .await?;
     scenario.tikv[0].process.kill()?;
     scenario.settled(3).await?;
+    scenario.finish().await
+}
+
+#[tokio::test]
+#[ignore = "needs real programs"]
+async fn a_store_that_dies_during_a_drain_is_repaired_first() -> Result<()> {
+    let mut scenario = Scenario::start(1, 5).await?;
+    scenario.sql().split_table("accounts", 48).await?;
+    scenario.settled(3).await?;
+    let (drained, dead) = (scenario.store_id(0).await?, scenario.store_id(1).await?);
+    scenario.expect(STORE_AWAY);
+    scenario.expect(&["STORE_DOWN", "DRAIN_BLOCKED", "REPAIR_BLOCKED"]);
+
+    // These Regions are so small that the drain would end before the other store counts as down.
+    for command in ["config set replica-schedule-limit 0", "config set max-store-down-time 30s"] {
+        scenario.pd.run(command).await?;
+    }
+    scenario.pd.run(&format!("store delete {drained}")).await?;
+    scenario.tikv[1].process.kill()?;
+    scenario.reports("STORE_DOWN").await?;
+    let held_by = async |store| {
+        anyhow::Ok(scenario.pd.regions().await?.iter().filter(|region| region.is_on(store)).count())
+    };
+    let (before, lost) = (held_by(drained).await?, held_by(dead).await?);
+    scenario.pd.run("config set replica-schedule-limit 1").await?;
+
+    let empty = async |store| {
+        let what = format!("store {store} to be empty");
+        scenario
+            .until(&what, async || (held_by(store).await? == 0).then_some(()).context("it has replicas"))
+            .await
+    };
+    empty(dead).await?;
+    let left = held_by(drained).await?;
+    eprintln!("when {lost} lost replicas were replaced, {left} of {before} were left to drain");
+    ensure!(left * 2 > before, "the drain has gone first");
+    empty(drained).await?;
+    scenario.pd.run(&format!("store delete {dead}")).await?;
+    scenario.healthy().await?;
     scenario.finish().await
 }
 

@@ -69,3 +69,37 @@ fn a_store_without_leaders_does_not_make_the_others_look_busy() {
     };
     check(scenario, |it, scale| it.read.peak <= EVEN && it.transfers <= 60 * scale && it.replicas == 0);
 }
+
+/// Three stores lead a hot row each, and therefore few other Regions.
+#[test]
+fn a_new_pd_leader_does_not_undo_the_balance_of_load() {
+    let scenario = |mut layout: Layout| {
+        let stores = layout.stores_in_zones(9);
+        let all = layout.tables(9, 90);
+        layout.warm(all, 400, 30);
+        layout.deal_by_load(&stores);
+        for store in 1..=3 {
+            layout.regions.iter_mut().find(|region| region.on[0] == store).unwrap().reads = 27_000;
+        }
+        let mut run = layout.boot();
+        run.until(900);
+        run.begin();
+        run.cluster.fail_over_to_follower(1);
+        run.finish(240)
+    };
+    check(scenario, |it, scale| it.read_peak_mean <= 1.2 && it.transfers <= 40 * scale);
+}
+
+/// Two thirds of the clients are in one zone, and no move can change that.
+#[test]
+fn reads_from_the_nearest_replica_move_no_leaders() {
+    let scenario = |mut layout: Layout| {
+        let stores = layout.stores_in_zones(9);
+        let all = layout.tables(9, 90);
+        layout.warm(all, 600, 0);
+        layout.deal_by_load(&stores);
+        (layout.has_follower_reads, layout.first_zone_clients) = (true, 4.0);
+        layout.boot().finish(600)
+    };
+    check(scenario, |it, scale| it.transfers <= 20 * scale && it.replicas <= 5 * scale);
+}

@@ -34,6 +34,8 @@ pub struct Layout {
     /// In key order.
     pub regions: Vec<RegionPlan>,
     pub has_follower_reads: bool,
+    /// With follower reads, the first zone serves this many times the reads of each other one.
+    pub first_zone_clients: f64,
 }
 
 /// The first key of a table, or the key of one of its rows, as TiDB encodes it.
@@ -69,7 +71,14 @@ impl Layout {
             (10_000, 60_000, 10_000);
         (cluster.compression, cluster.bandwidth_mib, cluster.split_bytes) = (2, Some(200), 384 << 20);
         cluster.wander = 0.15;
-        Layout { cluster, chance: Chance(!seed), scale, regions: Vec::new(), has_follower_reads: false }
+        Layout {
+            cluster,
+            chance: Chance(!seed),
+            scale,
+            regions: Vec::new(),
+            has_follower_reads: false,
+            first_zone_clients: 1.0,
+        }
     }
 
     pub fn stores(&mut self, count: usize) -> Vec<u64> {
@@ -187,7 +196,8 @@ impl Layout {
 
     /// Starts the cluster. Scheduling begins when the planner has heard from all stores and Regions.
     pub fn boot(self) -> Run {
-        let Layout { mut cluster, mut chance, regions, has_follower_reads, scale } = self;
+        let Layout { mut cluster, mut chance, regions, has_follower_reads, first_zone_clients, scale } = self;
+        cluster.stores.values_mut().step_by(3).for_each(|store| store.nearby_clients = first_zone_clients);
         let border = |at: usize| match regions.get(at).filter(|_| at > 0) {
             Some(region) => table_key(region.table, Some(region.row * 10_000).filter(|row| *row > 0)),
             None => Bytes::new(),

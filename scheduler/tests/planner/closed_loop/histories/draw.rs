@@ -3,7 +3,10 @@
 
 use std::ops::Range;
 
-use scheduler::{ConstraintOp, Input, KeyRange, LabelRule, RegionLabel, RegionLabels, TargetRole};
+use scheduler::{
+    ConstraintOp, Input, KeyRange, LabelRule, PlacementRule, RegionLabel, RegionLabels, StoreWeights,
+    TargetRole,
+};
 
 use super::super::layout::{FIRST_TABLE, Layout, table_key};
 use super::super::{set_rules, zone_rule};
@@ -11,7 +14,7 @@ use crate::simulated::SimCpu;
 
 /// The workload changes between these seconds, and is steady afterwards.
 pub const CHANGES_S: Range<u64> = 120..900;
-const TABLES: usize = 8;
+pub const TABLES: usize = 8;
 
 /// Load that a Region gets for a while, in queries per second.
 pub struct Surge {
@@ -22,7 +25,7 @@ pub struct Surge {
     pub writes: f64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Event {
     /// All load is multiplied by this factor from now on.
     Tide(f64),
@@ -31,6 +34,16 @@ pub enum Event {
     Kill(u64),
     Revive(u64),
     Failover,
+    Drain(u64),
+    Weigh(u64, StoreWeights),
+    /// Other files take this many bytes of the store's disk from now on.
+    OtherFiles(u64, u64),
+    /// The Regions with these indexes grow by this many bytes per second while the workload changes.
+    Grow(Range<usize>, u64),
+    /// They lose their data and their load.
+    Drop(Range<usize>),
+    /// Two TiFlash stores join, and this rule asks for replicas on them.
+    TiFlash(PlacementRule),
 }
 
 pub struct History {
@@ -49,7 +62,12 @@ pub struct History {
     pub has_leading_zone: bool,
     /// The stores are so far from their capacity that nothing is worth a copy.
     pub is_idle: bool,
-    stores: Vec<u64>,
+    /// A store cannot serve its share.
+    pub is_saturated: bool,
+    /// The store that dies for good, and the second in which it does.
+    pub death: Option<(u64, u64)>,
+    pub rules: Vec<PlacementRule>,
+    pub stores: Vec<u64>,
     /// The queries per second of the mean store at the start.
     reads: f64,
     writes: f64,
@@ -58,7 +76,7 @@ pub struct History {
 type Ingredient = fn(&mut History);
 
 /// Each ingredient with its probability.
-const INGREDIENTS: [(f64, &str, Ingredient); 15] = [
+const INGREDIENTS: [(f64, &str, Ingredient); 24] = [
     (0.3, "tide", History::tide),
     (0.3, "bursts", History::bursts),
     (0.3, "sweep", History::sweep),
@@ -74,11 +92,24 @@ const INGREDIENTS: [(f64, &str, Ingredient); 15] = [
     (0.15, "join", History::join),
     (0.2, "restart", History::restart),
     (0.2, "failover", |it| it.at_some_time(Event::Failover)),
+    (0.25, "death", History::die),
+    (0.3, "drain", History::drain),
+    (0.15, "growth", History::grow),
+    (0.15, "dropped table", History::drop_table),
+    (0.1, "filling disk", History::fill_disk),
+    (0.1, "compactions", History::compact),
+    (0.3, "policy", History::add_policy),
+    (0.1, "weight", History::weigh),
+    (0.1, "TiFlash", History::add_tiflash),
 ];
 
 impl History {
     pub fn draw(seed: u64) -> History {
         let mut history = History::steady(seed);
+        if !history.is_idle && history.has(0.1, "all clients wait for a throttled store") {
+            history.throttle();
+            return history;
+        }
         for (probability, name, add) in INGREDIENTS {
             if history.has(probability, name) {
                 add(&mut history);
@@ -87,21 +118,18 @@ impl History {
         history
     }
 
-    /// All clients wait for a throttled store, which has fewer reads than the others, and whose reports are
-    /// noisy.
-    pub fn throttled(seed: u64) -> History {
-        let mut it = History::steady(seed);
-        let part = it.between(0.5, 0.85);
+    /// The throttled store has fewer reads than the others, and its reports are noisy.
+    fn throttle(&mut self) {
+        let part = self.between(0.5, 0.85);
         let mut reads = 0;
-        for region in it.layout.regions.iter_mut().filter(|region| region.on[0] == 1) {
+        for region in self.layout.regions.iter_mut().filter(|region| region.on[0] == 1) {
             region.reads = (region.reads as f64 * part) as u64;
             reads += region.reads;
         }
-        let cores = it.cores() * reads as f64 / it.reads * it.between(0.6, 0.9);
-        it.layout.cluster.store(1).cpu.cores = cores;
-        it.layout.cluster.noise_percent = it.between(1.0, 6.0) as u64;
-        it.layout.cluster.clients_wait = true;
-        it
+        let cores = self.cores() * reads as f64 / self.reads * self.between(0.6, 0.9);
+        self.layout.cluster.store(1).cpu.cores = cores;
+        self.layout.cluster.noise_percent = self.between(1.0, 6.0) as u64;
+        (self.layout.cluster.clients_wait, self.is_saturated) = (true, true);
     }
 
     fn steady(seed: u64) -> History {
@@ -115,6 +143,9 @@ impl History {
             pinned: 0..0,
             has_leading_zone: false,
             is_idle: false,
+            is_saturated: false,
+            death: None,
+            rules: Vec::new(),
             stores: Vec::new(),
             reads: 0.0,
             writes: 0.0,
@@ -126,7 +157,8 @@ impl History {
 
     fn draw_cluster(&mut self) {
         let count = if self.has(0.7, "zones") {
-            let count = 3 * self.between(2.0, 7.0) as usize;
+            let more = if self.has(0.2, "of unequal size") { self.between(1.0, 3.0) as usize } else { 0 };
+            let count = 3 * self.between(2.0, 7.0) as usize + more;
             self.stores = self.layout.stores_in_zones(count);
             self.has_leading_zone = self.has(0.15, "leaders in one zone");
             count
@@ -138,7 +170,10 @@ impl History {
         let regions = (count as f64 * self.between(20.0, 50.0)) as usize;
         self.layout.tables(TABLES, regions / TABLES);
         let size_mib = self.between(64.0, 300.0) as u64;
-        self.layout.regions.iter_mut().for_each(|region| region.size_mib = size_mib);
+        let spread = if self.has(0.3, "sizes vary") { 1.25 } else { 1.0 };
+        for at in 0..self.layout.regions.len() {
+            self.layout.regions[at].size_mib = (size_mib as f64 * self.between(1.0 / spread, spread)) as u64;
+        }
         self.layout.cluster.wander = self.between(0.05, 0.3);
         self.about.push(format!("{count} stores, {regions} Regions of {size_mib} MiB"));
     }
@@ -164,15 +199,20 @@ impl History {
         }
         let by_load = self.has(0.6, "even at first");
         self.layout.deal_with(0..count, &self.stores, &leaders, by_load);
-        self.layout.has_follower_reads = !self.has_leading_zone && self.has(0.08, "follower reads");
+        self.layout.has_follower_reads = !self.has_leading_zone && self.has(0.15, "follower reads");
+        if self.layout.has_follower_reads && self.has_zones() && self.has(0.6, "by zone") {
+            self.layout.first_zone_clients = self.between(2.0, 8.0);
+        }
         if self.has_leading_zone {
             let leader = zone_rule("default", TargetRole::Leader, 1, ConstraintOp::In, "z0");
             let others = zone_rule("others", TargetRole::Follower, 2, ConstraintOp::NotIn, "z0");
-            set_rules(&mut self.layout.cluster, &[leader, others]);
+            self.rules = vec![leader, others];
+            set_rules(&mut self.layout.cluster, &self.rules);
         }
 
+        let busiest_zone = 3.0 * self.layout.first_zone_clients / (self.layout.first_zone_clients + 2.0);
         self.cpu = SimCpu {
-            cores: if self.is_idle { 8.0 } else { self.cores() * self.between(1.4, 4.0) },
+            cores: if self.is_idle { 8.0 } else { self.cores() * busiest_zone * self.between(1.4, 4.0) },
             is_reported_by_region: !self.has(0.3, "no CPU time of Regions"),
             cold_ms: if self.has(0.3, "cold caches") { self.between(5_000.0, 60_000.0) as u64 } else { 0 },
             ..SimCpu::default()
@@ -253,8 +293,7 @@ impl History {
 
     /// A label keeps the second table in place, and a few of its Regions are busy.
     fn pin(&mut self) {
-        let per_table = self.layout.regions.len() / TABLES;
-        self.pinned = per_table..2 * per_table;
+        self.pinned = self.table(1);
         let (reads, writes) = self.job();
         for region in self.layout.chance.draw(self.pinned.clone(), 5) {
             self.surges.push(Surge { region, seconds: 0..u64::MAX, reads, writes });
@@ -270,6 +309,7 @@ impl History {
     fn saturate(&mut self) {
         let cores = if self.is_idle { self.cpu.cores } else { self.cores() * self.between(0.4, 0.95) };
         self.at_some_time(Event::Cpu(1, SimCpu { cores, ..self.cpu }));
+        self.is_saturated = true;
     }
 
     /// Some stores need more time for each query, and have as many more cores.
@@ -295,8 +335,7 @@ impl History {
 
     fn join(&mut self) {
         let count = self.between(1.0, 4.0) as usize;
-        let has_zones = !self.layout.cluster.planner.config().location_labels.is_empty();
-        self.at_some_time(Event::Join(if has_zones { 3 } else { count }));
+        self.at_some_time(Event::Join(if self.has_zones() { 3 } else { count }));
     }
 
     fn restart(&mut self) {
@@ -317,17 +356,27 @@ impl History {
         self.reads * self.layout.regions[0].query_cpu_us as f64 / 1e6
     }
 
-    fn at_some_time(&mut self, event: Event) {
+    pub fn has_zones(&self) -> bool {
+        !self.layout.cluster.planner.config().location_labels.is_empty()
+    }
+
+    /// The indexes of the Regions of the nth table.
+    pub fn table(&self, nth: usize) -> Range<usize> {
+        let count = self.layout.regions.len() / TABLES;
+        nth * count..(nth + 1) * count
+    }
+
+    pub fn at_some_time(&mut self, event: Event) {
         let at = self.second();
         self.events.push((at, event));
     }
 
-    fn second(&mut self) -> u64 {
+    pub fn second(&mut self) -> u64 {
         CHANGES_S.start + self.layout.chance.below(CHANGES_S.end - CHANGES_S.start - 60)
     }
 
     /// A number in this range. Each order of magnitude is equally likely.
-    fn between(&mut self, least: f64, most: f64) -> f64 {
+    pub fn between(&mut self, least: f64, most: f64) -> f64 {
         least * (most / least).powf(self.layout.chance.part())
     }
 

@@ -333,7 +333,7 @@ codes! {
     RegionCrowded, "REGION_CROWDED", Attention, "Replicas are crowded into one zone",
         "A Region has several replicas in one zone, although another zone has room. The first of the `location-labels` defines the zones.",
         "After 10 min.",
-        "PD moves the replicas apart unless `enable-location-replacement` is off. If the number does not fall, `pd-ctl why region ID` shows what it is waiting for.";
+        "PD moves the replicas apart unless `enable-location-replacement` is off or their rule has no `location_labels`. For a TiDB table, add `SURVIVAL_PREFERENCES` to its placement policy. If the number does not fall, `pd-ctl why region ID` shows what PD is waiting for.";
     ZonesIgnored, "ZONES_IGNORED", Attention, "PD ignores the zones of the stores",
         "The stores have at least three values of the label `zone`, but `location-labels` is empty, so PD has placed the majority of some Regions in one zone.",
         "Immediately.",

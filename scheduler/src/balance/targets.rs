@@ -394,7 +394,14 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
             let is_taking = |domain: &Vec<usize>| domain.iter().any(|at| stores[*at].stays);
             let taking = domains.iter().filter(|domain| is_taking(domain)).count();
             domains.iter().flatten().for_each(|at| is_allowed[*at] = true);
-            if rule.count < taking {
+            // Voters that share a domain only move apart for the sizes, unless their rule spreads them.
+            let held =
+                |domain: &Vec<usize>| domain.iter().map(|at| content.voters_kib(stores[*at].slot)).sum();
+            let most_held: u64 = domains.iter().filter(|_| !rule.spreads).map(held).max().unwrap_or(0);
+            let fair_kib =
+                (compared_replicas(list, rule).div_ceil(taking.max(1)) as u64).saturating_mul(content.kib);
+            let is_crowded = most_held > fair_kib && !is_close(most_held, fair_kib);
+            if rule.count < taking || is_crowded {
                 join(&mut pools, &domains.concat());
             } else {
                 // Each domain has a replica of each Region. So no replica may move to another domain.
@@ -404,7 +411,9 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
             domains.retain(|domain| !domain.is_empty());
             let witnesses_kib = content.regions * ListRole::Witness.weight_kib(0);
             let kib = if rule.is_witness { witnesses_kib } else { content.kib };
-            sizes.push(size_demand(rule, kib as f64, domains));
+            let demand = size_demand(rule, kib as f64, domains);
+            let per_domain = if is_crowded { (0.0, most_held as f64) } else { demand.per_domain };
+            sizes.push(Demand { per_domain, ..demand });
         }
         let mut leading: Vec<usize> =
             (0..stores.len()).filter(|at| list.lets_lead(stores[*at].slot)).collect();

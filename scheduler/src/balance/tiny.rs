@@ -2,9 +2,12 @@
 //! last Region, so thousands can gather on three stores before they show in the sizes, and each costs a store
 //! memory and heartbeats.
 
+use std::collections::VecDeque;
+
 use super::bins::{Bin, Bins};
 use super::fill::{Fill, Move, PLAN_MOVES_MAX, real, signed};
 use crate::index::{ListRole, WEIGHT_KIB_MIN, scattered};
+use crate::model::StoreId;
 
 /// A store gives tiny Regions away if it has this many times its share of the replicas, plus this many.
 const CROWDED_RATIO: f64 = 1.2;
@@ -24,13 +27,15 @@ impl Fill<'_> {
             |bin: &&Bin| real(bin.before) > real(bin.target) * CROWDED_RATIO + CROWDED_REPLICAS * real(unit);
 
         let (mut bins, mut moves) = (Bins::new(stores.iter().map(by_count).collect()), Vec::new());
-        while moves.len() < PLAN_MOVES_MAX {
+        let mut sources: VecDeque<StoreId> = bins.sources().filter(is_crowded).map(|bin| bin.store).collect();
+        // The stores take turns, and one that has nothing to give drops out.
+        while let Some(store) = sources.pop_front().filter(|_| moves.len() < PLAN_MOVES_MAX) {
+            let Some(source) = bins.sources().find(|bin| bin.store == store) else { continue };
             let rotation = scattered(self.cluster.rotation + moves.len());
-            let from = |source: &Bin| {
-                let best = |role| self.best_from(source, &bins.sinks(), &bins.scales, role, unit, rotation);
-                [ListRole::Follower, ListRole::Leader, ListRole::Learner].into_iter().find_map(best)
-            };
-            let Some((slot, next)) = bins.sources().filter(is_crowded).find_map(from) else { break };
+            let best = |role| self.best_from(source, &bins.sinks(), &bins.scales, role, unit, rotation);
+            let roles = [ListRole::Follower, ListRole::Leader, ListRole::Learner];
+            let Some((slot, next)) = roles.into_iter().find_map(best) else { continue };
+            sources.push_back(store);
             bins.add(next.from, -unit, -1, 0);
             bins.add(next.to, unit, 1, 0);
             self.note_moved(slot, &next);

@@ -14,7 +14,7 @@ use crate::cluster::{CheckerName, Cluster, Opening, Urgency, Vacancy, comes_near
 use crate::config::Config;
 use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::operator::Cause;
-use crate::placement::RegionFit;
+use crate::placement::{Place, RegionFit};
 use crate::refusal::Refusal;
 use fixes::fixes;
 
@@ -184,7 +184,9 @@ fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<
     for fix in &mut all {
         // A learner that another move has left behind may be in the wrong location for a drain.
         if let PlacementFix::Replace { old, cause: Cause::ReplaceOfflinePeer, learner, rule } = fix {
-            learner.take_if(|learner| crowds_voters(region, cluster, *rule, [old.store, learner.store]));
+            let ready = fit.peers().iter().filter(|p| p.place == Place::Joining && p.rule == Some(*rule));
+            let is_apart = |new: &Peer| !crowds_voters(region, cluster, *rule, [old.store, new.store]);
+            *learner = learner.and(ready.map(|p| p.peer).find(is_apart));
         }
     }
     let is_on = |fix: &&PlacementFix| fix.switched_off(&cluster.config).is_none();

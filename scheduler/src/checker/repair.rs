@@ -30,9 +30,9 @@ pub(crate) fn check_region(control: &mut OperatorController, now: Time, slot: Sl
 
 /// Tries to repair the next `count` unhealthy Regions of each urgency, the most urgent first.
 pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: usize) {
-    for (urgency, turn) in control.cluster.unhealthy.turns(count) {
+    for (lane, turn) in control.cluster.unhealthy.turns(count) {
         let mut ordered = turn.clone();
-        if urgency == Urgency::Routine {
+        if lane.urgency == Urgency::Routine && !lane.is_stuck {
             order_for_senders(&control.cluster, &mut ordered);
         }
         // The queue moves on by its own order, so that no Region is left out for good.
@@ -45,11 +45,11 @@ pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: us
                 continue;
             }
             if let Err(refusal) = control.may_start(OperatorKind::Replica) {
-                control.cluster.unhealthy.continue_with(urgency, position);
+                control.cluster.unhealthy.continue_with(lane, position);
                 control.notes.refused(Subject::Region(region), refusal, now);
                 return;
             }
-            control.cluster.unhealthy.continue_after(urgency, position);
+            control.cluster.unhealthy.continue_after(lane, position);
             check_region(control, now, slot);
         }
     }
@@ -106,7 +106,7 @@ fn repair_or_note(
     }
     if let Some(refusal) = first {
         if is_stuck && control.cluster.rules.are_written() {
-            control.cluster.unhealthy.insert(view.meta.id, Urgency::Stuck);
+            control.cluster.unhealthy.set_stuck(view.meta.id);
         }
         control.notes.refused(Subject::Region(view.meta.id), refusal, now);
     }
@@ -128,7 +128,7 @@ fn repair(
     fix.check_allowed(&control.cluster, now)?;
     control.cluster.check_majority(view, now)?;
 
-    let urgency = control.cluster.unhealthy.urgency(view.meta.id).unwrap_or(Urgency::Routine);
+    let urgency = control.cluster.unhealthy.urgency(view.meta.id);
     let (cause, steps) = steps_of(fix, &control.cluster, now, slot, view, stores).inspect_err(|_| {
         stores.iter().for_each(|refusal| control.cluster.claims.note(Side::Receives, refusal, urgency, now));
     })?;

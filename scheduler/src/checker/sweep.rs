@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::recheck;
-use crate::cluster::{Cluster, Urgency};
+use crate::cluster::Cluster;
 use crate::config::KeyRange;
 use crate::index::{Slot, StoreSlot, flag};
 use crate::model::{StoreId, Time};
@@ -104,7 +104,7 @@ impl Sweep {
     }
 }
 
-/// With `keeps_stuck`, Regions for which no store was found still have their turn after all others. After a
+/// With `keeps_stuck`, Regions for which no store was found still have their turn after the others. After a
 /// change of the rules, a store may be found, so they are tried again soon.
 fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now: Time, keeps_stuck: bool) {
     let of_all = shared_list(cluster, slots);
@@ -131,7 +131,7 @@ fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now
         let was_stuck = cluster.unhealthy.is_stuck(id);
         let fixes = recheck(&view, cluster, now);
         if keeps_stuck && was_stuck && !fixes.is_empty() {
-            cluster.unhealthy.insert(id, Urgency::Stuck);
+            cluster.unhealthy.set_stuck(id);
         }
     }
 }
@@ -161,7 +161,7 @@ fn is_healthy(cluster: &Cluster, slot: Slot, list: ListNo, keeps_voters: &[bool]
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::test_cluster;
+    use crate::cluster::{Urgency, test_cluster};
     use crate::index::report;
     use crate::model::RegionId;
 

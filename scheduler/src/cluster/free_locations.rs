@@ -32,7 +32,7 @@ struct Placed<'a> {
 /// because each rule has its own stores.
 pub(super) fn zones(cluster: &Cluster, now: Time) -> Vec<Zones> {
     let of_list = |list: &ResolvedList| {
-        let Some(rule) = list.plain_rule().filter(|rule| rule.spreads) else {
+        let Some(rule) = list.plain_rule().filter(|rule| rule.has_locations()) else {
             return Zones::default();
         };
         let zone = |(slot, id): (u16, _)| {
@@ -64,7 +64,7 @@ impl FreeLocations {
     pub fn crowded_peer(&mut self, cluster: &Cluster, region: &RegionView) -> Option<(Peer, usize, Refusal)> {
         let no = cluster.rules.list_no(&region.meta.start_key);
         let list = cluster.rules.list(no);
-        if !list.rules.iter().any(|rule| rule.spreads) {
+        if !list.rules.iter().any(ResolvedRule::has_locations) {
             return None;
         }
         let now = self.now;
@@ -96,10 +96,17 @@ impl FreeLocations {
         // Among equally crowded replicas, the one on the fullest store moves. Otherwise, the balance would
         // have to even out the stores afterwards. A leader moves last if no other replica may lead, because
         // its move could wait for ever.
-        let order = |(crowding, peer, ..): &(u64, Peer, usize, Refusal)| {
+        let order = |(crowding, peer, nth, _): &(u64, Peer, usize, Refusal)| {
             let is_stuck = choose_next_leader(cluster, region, peer.id, now).is_err();
             let is_leader = peer.id == region.leader.id;
-            (is_stuck, Reverse(*crowding), Reverse(load(peer.store)), is_leader, peer.id)
+            (
+                !list.rules[*nth].spreads,
+                is_stuck,
+                Reverse(*crowding),
+                Reverse(load(peer.store)),
+                is_leader,
+                peer.id,
+            )
         };
         crowded.min_by_key(order).map(|(_, peer, nth, refusal)| (peer, nth, refusal))
     }
@@ -124,9 +131,5 @@ fn placed<'a>(cluster: &Cluster, list: &'a ResolvedList, fit: &RegionFit) -> Vec
         let (store, rule) = (cluster.index.slot_of(p.peer.store)?, list.rules.get(nth)?);
         Some(Placed { peer: p.peer, store, nth, rule })
     };
-    fit.peers()
-        .iter()
-        .filter_map(with_rule)
-        .filter(|one| one.rule.spreads && one.rule.allows(one.store))
-        .collect()
+    fit.peers().iter().filter_map(with_rule).filter(|one| one.rule.allows(one.store)).collect()
 }

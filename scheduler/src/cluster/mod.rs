@@ -145,6 +145,8 @@ pub(crate) struct Cluster {
     pub config: Config,
     /// When the planner started. It does not know which operators ran before.
     pub began: Time,
+    /// True once the first heartbeat of a store has shown that the cluster is older than the planner.
+    pub is_inherited: bool,
     pub index: Index,
     pub stores: Stores,
     /// The placement rules, resolved for these stores.
@@ -189,6 +191,7 @@ impl Cluster {
         let mut cluster = Cluster {
             config: Config::default(),
             began,
+            is_inherited: false,
             index,
             stores: Stores::default(),
             rules: Arc::default(),
@@ -501,9 +504,7 @@ impl Cluster {
                 let urgency = if is_lost && role != ListRole::Learner {
                     Urgency::Endangered { spare: 0 }
                 } else {
-                    self.unhealthy
-                        .urgency(region)
-                        .map_or(Urgency::Routine, |known| known.min(Urgency::Routine))
+                    self.unhealthy.urgency(region)
                 };
                 self.unhealthy.insert(region, urgency);
             }
@@ -633,6 +634,11 @@ impl Cluster {
         let mut loads = steps.iter().filter_map(|step| self.load_of(step, weight_kib, now));
         loads.try_for_each(|(store, kind, units)| self.check_limit(store, kind, units, now))?;
         check_senders(self, region, steps, weight_kib)?;
+        self.check_claims(region, steps, now)
+    }
+
+    /// Checks that no more urgent repair waits for a store that would send or receive a snapshot.
+    pub fn check_claims(&self, region: &RegionView, steps: &[Step], now: Time) -> Result<(), Refusal> {
         if !self.claims.any(now) {
             return Ok(());
         }

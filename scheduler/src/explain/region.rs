@@ -6,7 +6,7 @@ use crate::checker::{self, PlacementFix};
 use crate::cluster::{Cluster, FreeLocations};
 use crate::index::Slot;
 use crate::model::{RegionId, RegionView, Time};
-use crate::operator::{OperatorController, OperatorKind, check_outcome};
+use crate::operator::{OperatorController, OperatorKind, check_outcome, guard};
 use crate::refusal::{Refusal, RefusalKind};
 
 /// Explains the state of a Region. None when nothing is known about it.
@@ -89,6 +89,7 @@ fn explain_repair(
     match planned {
         Ok((cause, steps)) => {
             explanation.now.extend(check_outcome(cause, &steps, view, cluster, now).err());
+            explanation.now.extend(guard::check_start(&steps, view, cluster, now).err());
             explanation.now.extend(cluster.check_limits(view, &steps, weight, now).err());
             explanation.now.extend(control.ids.check(1).err());
         }

@@ -63,7 +63,10 @@ pub(crate) fn why_not_store(
         }
         Some(_) | None => Ok(vec![Step::AddLearner(new)]),
     };
-    let sends = steps.and_then(|steps| check_senders(cluster, region, &steps, weight));
+    let sends = steps.and_then(|steps| {
+        check_senders(cluster, region, &steps, weight)
+            .and_then(|()| cluster.check_claims(region, &steps, now))
+    });
     waits.extend(sends.err().filter(|refusal| !refuses.contains(refusal)));
     let chosen = opening.and_then(|opening| {
         let chosen = choose_store(cluster, region, opening, weight, now, &mut Vec::new()).ok()?;

@@ -421,9 +421,9 @@ impl OperatorController {
         self.cluster.index.counters(slot).set(flag::OPERATOR, false);
         let view = self.cluster.index.view(slot);
         checker::recheck(&view, &mut self.cluster, now);
-        if let Some(urgency) = self.cluster.unhealthy.urgency(operator.region) {
+        if let Some(lane) = self.cluster.unhealthy.lane(operator.region) {
             // Repair this Region before others of its urgency.
-            self.cluster.unhealthy.continue_with(urgency, operator.region);
+            self.cluster.unhealthy.continue_with(lane, operator.region);
         }
     }
 

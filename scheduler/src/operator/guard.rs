@@ -49,7 +49,7 @@ pub(super) fn check_stores(
 
 /// Checks that no step would end the operator if the Region and the stores stayed as they are. Otherwise, the
 /// same operator would be created and cancelled again and again, perhaps after a snapshot.
-pub(super) fn check_start(
+pub(crate) fn check_start(
     steps: &[Step],
     region: &RegionView,
     cluster: &Cluster,

@@ -149,6 +149,8 @@ impl Planner {
             self.control.cluster.scattered.release_all();
             self.schedulers.handle_new_store(now);
         }
+        // A new cluster begins with one Region.
+        self.control.cluster.is_inherited |= store.last_heartbeat.is_none() && stats.region_count > 1;
         let before_ms = Some(store.stats.interval_ms).filter(|ms| *ms > 0).unwrap_or(u64::MAX);
         store.interval_ms = stats.interval_ms.min(before_ms);
         store.stats = stats;

@@ -161,7 +161,9 @@ impl GroupPass {
             return Ok(());
         }
         let availability = cluster.availability(&group.stores);
-        let needs_example = self.example.is_none() && (!self.fits || availability == Availability::Expired);
+        // No Region may follow an example that would bring its voters closer together.
+        let needs_example = self.example.as_ref().is_none_or(|known| shares_zone(cluster, known))
+            && (!self.fits || availability == Availability::Expired);
         let moves = availability == Availability::Available && !cluster.is_gathered(slot, &group.stores);
         if !needs_example && !moves {
             return Ok(());
@@ -171,7 +173,10 @@ impl GroupPass {
             // The repair comes first.
             return Ok(());
         }
-        if needs_example && has_available_stores(cluster, &view) {
+        if needs_example
+            && has_available_stores(cluster, &view)
+            && (self.example.is_none() || !shares_zone(cluster, &view))
+        {
             self.example = Some(view.clone());
         }
         if !moves {
@@ -192,6 +197,11 @@ impl GroupPass {
         }
         Ok(())
     }
+}
+
+fn shares_zone(cluster: &Cluster, region: &RegionView) -> bool {
+    let voters = || region.meta.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+    voters().any(|one| voters().any(|other| one.id < other.id && cluster.share_zone(one.store, other.store)))
 }
 
 /// Starts an operator that moves the voters of a Region to exactly these stores, and its leader to the first

@@ -63,7 +63,7 @@ pub(super) fn check_load_is_known(cluster: &Cluster, now: Time) -> Result<(), Re
     let left_ms = REGIONS_REPORT_MS.saturating_sub(now.ms_since(cluster.began));
     let is_unknown = left_ms > 0
         && cluster.balances_load()
-        && cluster.stores.iter().any(|store| store.recorded_heartbeat.is_some())
+        && cluster.is_inherited
         && cluster.heat.has_busy_store();
     if is_unknown { Err(Refusal::LoadUnknown { left_ms }) } else { Ok(()) }
 }

@@ -82,7 +82,11 @@ fn spread(
     slot: Slot,
 ) -> Result<bool, Refusal> {
     let view = control.cluster.index.view(slot);
-    let Some((old, rule, _)) = free.crowded_peer(&control.cluster, &view) else { return Ok(false) };
+    let rules = &control.cluster.rules_of(&view).rules;
+    let crowded = rules.iter().any(|rule| rule.spreads).then(|| free.crowded_peer(&control.cluster, &view));
+    let Some((old, rule, _)) = crowded.flatten().filter(|(_, nth, _)| rules[*nth].spreads) else {
+        return Ok(false);
+    };
     if next_fix(&view, &control.cluster, now).is_some() {
         // The repair comes first.
         return Ok(true);

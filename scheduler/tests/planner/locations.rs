@@ -267,15 +267,49 @@ fn a_rule_without_location_labels_keeps_its_zones_through_a_scale_out_a_drain_an
     assert!(cluster.all_replicated() && sharing(&cluster) == 0);
 }
 
+/// Six stores in these zones have equal sizes, although many Regions have two voters in one zone.
+fn crowded_under_a_policy(zones: [&str; 6]) -> SimCluster {
+    let mut cluster = SimCluster::new(with_zones(), 7, 6);
+    (1..).zip(zones).for_each(|(store, zone)| cluster.label(store, &[("zone", zone)]));
+    set_policy(&mut cluster, Vec::new());
+    let placement = |n: u64| ([0, 1, 2].map(|nth| (n + nth) % 6 + 1).to_vec(), 20);
+    cluster.add_regions(&(0..120).map(placement).collect::<Vec<_>>());
+    cluster
+}
+
 #[test]
 fn a_rule_without_location_labels_moves_nothing_only_to_spread_it() {
-    let mut cluster = SimCluster::new(with_zones(), 7, 6);
-    (1..=6).for_each(|store| add_to_zone(&mut cluster, store));
+    for zones in
+        [["a", "a", "b", "b", "c", "c"], ["a", "a", "a", "b", "b", "c"], ["a", "a", "a", "b", "c", "d"]]
+    {
+        let mut cluster = crowded_under_a_policy(zones);
+        cluster.run(180_000);
+        assert_eq!(cluster.copies, 0, "{zones:?}");
+        let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
+        assert!(matches!(why.now[..], [Refusal::SharesLocation { .. }]), "{why:?}");
+    }
+}
+
+#[test]
+fn a_rule_without_location_labels_fills_a_new_zone() {
+    let mut cluster = crowded_under_a_policy(["a", "a", "a", "b", "b", "b"]);
+    cluster.run(20_000);
+    for store in 7..=9 {
+        cluster.add_store(store);
+        cluster.label(store, &[("zone", "c")]);
+    }
+    cluster.run_until(300_000, "the sizes are even", SimCluster::sizes_even);
+}
+
+#[test]
+fn a_rule_without_location_labels_returns_to_a_zone_that_was_lost() {
+    let mut cluster = in_three_zones(Config { max_store_down_time_ms: 60_000, ..with_zones() }, 120);
     set_policy(&mut cluster, Vec::new());
-    let crowded = |n: u64| ([0, 3, 1].map(|nth| (n + nth) % 6 + 1).to_vec(), 20);
-    cluster.add_regions(&(0..120).map(crowded).collect::<Vec<_>>());
-    cluster.run(180_000);
-    assert_eq!((sharing(&cluster), cluster.copies), (120, 0));
+    [3, 6].into_iter().for_each(|store| cluster.kill(store));
+    cluster.run_until(300_000, "three voters in two zones", SimCluster::all_replicated);
+    cluster.revive_all();
+    cluster.run_until(300_000, "the sizes are even", |c| c.sizes_even() && c.all_replicated());
+    assert!(sharing(&cluster) <= 120 / 3, "{} Regions share a zone", sharing(&cluster));
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Lost replicas are replaced before anything else moves, and other work uses what is left.
 
-use scheduler::{Config, NodeState, Rate, StoreId, StoreLimit};
+use scheduler::{
+    Config, Input, NodeState, PlacementRule, PlacementRules, Rate, StoreId, StoreLimit, TargetRole,
+};
 
 use crate::simulated::SimCluster;
 
@@ -38,7 +40,7 @@ fn a_lost_replica_goes_before_those_that_a_new_setting_asks_for() {
     cluster.kill(4);
     cluster.run(DOWN_MS);
     let config = Config { max_replicas: 5, ..cluster.planner.config().clone() };
-    cluster.send(scheduler::Input::Config(config));
+    cluster.send(Input::Config(config));
     cluster.run_until(40_000, "20 repairs on four stores", |c| !c.holds_any(4));
 }
 
@@ -59,4 +61,34 @@ fn repairs_that_have_to_wait_delay_no_drain_elsewhere() {
     cluster.set_state(4, NodeState::Removing);
     cluster.run_until(70_000, "30 moves to two stores", |c| !c.holds_any(4));
     assert!(held_by(&mut cluster, 1) > 990);
+}
+
+/// With a written rule, a Region that has found no store waits apart from the others.
+#[test]
+fn a_lost_replica_goes_before_a_drain_as_soon_as_it_has_a_store() {
+    let mut cluster = cluster_of(
+        7,
+        Config { replica_schedule_limit: 1, location_labels: vec!["zone".to_owned()], ..Config::default() },
+    );
+    for (store, zone) in (1..).zip(["a", "b", "b", "b", "c", "c", "c"]) {
+        cluster.label(store, &[("zone", zone)]);
+    }
+    let rule = PlacementRule {
+        location_labels: vec!["zone".to_owned()],
+        isolation_level: "zone".to_owned(),
+        ..PlacementRule::new("pd", "default", TargetRole::Voter, 3)
+    };
+    cluster.send(Input::Rules(PlacementRules::new(vec![rule], Vec::new()).unwrap()));
+    cluster.add_store(8);
+    cluster.label(8, &[("zone", "a")]);
+    cluster.set_full(8, true);
+    cluster.add_regions(&[vec![(vec![5, 8, 2], 1); 1_000], vec![(vec![5, 3, 1], 1); 6]].concat());
+    cluster.kill(1);
+    cluster.run(DOWN_MS + 10_000);
+    cluster.set_state(2, NodeState::Removing);
+    cluster.run(5_000);
+    assert_eq!(held_by(&mut cluster, 1), 6);
+    cluster.set_full(8, false);
+    cluster.run_until(30_000, "six repairs", |c| !c.holds_any(1));
+    assert!(held_by(&mut cluster, 2) > 500);
 }

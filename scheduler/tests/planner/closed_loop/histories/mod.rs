@@ -1,6 +1,8 @@
 //! Generated clusters, each with its workload and the events of its life. The properties here must hold in
 //! every history. How well the load is balanced depends on chance, so `population` judges it over many.
 
+#![expect(clippy::disallowed_macros, reason = "the tests are not part of the planner")]
+
 mod draw;
 mod life;
 mod play;

@@ -3,7 +3,7 @@
 use super::footprint::{Evidence, Footprint, Places};
 use super::{Heat, Hottest, INTERVALS_S, StoreHeat};
 use crate::index::{Index, ListRole, Slot, flag};
-use crate::model::{Load, LoadKind, StoreId, Time, Traffic};
+use crate::model::{Load, LoadKind, RegionId, StoreId, StoreTraffic, Time, Traffic};
 
 /// After a Region has moved, reports show only a part of its load, so the planner goes by what it knew
 /// before. In ms: a little more than the time between two Region heartbeats.
@@ -11,6 +11,10 @@ const CARRIED_MS: u64 = 70_000;
 /// Beyond this number, only the loads of hot Regions are carried. The others seem idle until their next
 /// heartbeat.
 const CARRIED_MAX: usize = 16_384;
+/// The arrivals that a store's next report is checked for.
+const ARRIVALS_MAX: usize = 256;
+/// Even a store that cannot keep up serves this part of a Region's reads.
+const SERVED_PART_MIN: f64 = 0.15;
 /// A Region that has been silent for this many seconds, and for longer than its last interval, hibernates.
 const SILENT_S: u64 = 90;
 
@@ -21,6 +25,14 @@ pub(super) struct Carried {
     /// When it has last moved. That does not renew the evidence in the footprint.
     since: Time,
     pub was_hot: bool,
+}
+
+/// The reads that a hot Region should have brought to a store.
+#[derive(Clone, Debug)]
+pub(super) struct Arrival {
+    region: RegionId,
+    read: Load,
+    at: Time,
 }
 
 impl Carried {
@@ -115,10 +127,35 @@ impl Heat {
         for (store, by) in before.shift(&after) {
             let heat = self.stores.get_or_insert_with(store, StoreHeat::default);
             heat.gauge.change(self.prices.work(by), now);
+            heat.arrivals.retain(|arrival| arrival.region != region);
+            let read = by.load(LoadKind::Read);
+            if was_hot && read.bytes > 0.0 && heat.arrivals.len() < ARRIVALS_MAX {
+                heat.arrivals.push(Arrival { region, read, at: now });
+            }
         }
         if was_hot || self.carried.len() < CARRIED_MAX || self.carried.contains_key(&region) {
             self.carried.insert(region, Carried { footprint: after, since: now, was_hot });
         }
+    }
+
+    /// The reads of Regions whose load has ended while they came to the store.
+    pub(super) fn ended_arrivals(&mut self, traffic: &StoreTraffic, began: Time) -> Load {
+        let (store, mut ended) = (traffic.store, Load::default());
+        let Some(heat) = self.stores.get_mut(store) else { return ended };
+        for Arrival { region, read, .. } in heat.arrivals.extract_if(.., |arrival| arrival.at <= began) {
+            let listed = traffic.regions.iter().find(|(listed, _)| *listed == region);
+            let shown = listed.map(|(_, reads)| Load::of(*reads, traffic.interval_s)).unwrap_or_default();
+            if shown.bytes < read.bytes * SERVED_PART_MIN {
+                ended = ended.with(read, |sum, read| sum + read);
+                self.carried.entry(region).and_modify(|it| _ = it.reads_reported(store, shown, began));
+            }
+        }
+        ended
+    }
+
+    /// True if the Region has just moved, and is no longer read on this store.
+    pub(super) fn has_left(&self, region: RegionId, store: StoreId) -> bool {
+        self.carried.get(&region).is_some_and(|it| it.footprint.on(store).load(LoadKind::Read).bytes == 0.0)
     }
 
     /// Trusts the reports of Regions again that have moved long enough ago.

@@ -32,6 +32,8 @@ pub(crate) struct Gauge {
     open: Period,
     open_s: u64,
     reported: Time,
+    /// The reads of Regions whose load has ended in the next period.
+    ended: f64,
     pub saturation: Saturation,
 }
 
@@ -73,8 +75,9 @@ impl Gauge {
         self.reported = now;
     }
 
-    /// Adds the mean work of the last `seconds`, in which all stores together serve the `total` reads.
-    pub fn report(&mut self, work: Work, total: f64, seconds: u64, now: Time) {
+    /// Adds the mean work of the last `seconds`, in which Regions with the `ended` reads have become idle.
+    /// All stores together serve the `total` reads.
+    pub fn report(&mut self, work: Work, ended: f64, total: f64, seconds: u64, now: Time) {
         let silent_s = now.ms_since(std::mem::replace(&mut self.reported, now)) / 1_000;
         if silent_s > seconds.saturating_add(PERIOD_S) || self.periods.is_empty() && self.open_s == 0 {
             (self.open, self.open_s) = (Period::default(), 0);
@@ -82,6 +85,7 @@ impl Gauge {
             self.saturation.forget_samples();
         }
         self.open.work += work * seconds as f64;
+        self.ended += ended;
         self.open_s = self.open_s.saturating_add(seconds);
 
         // Stores count whole seconds, so the usual report may be a second short. A longer one is no
@@ -90,8 +94,9 @@ impl Gauge {
             let (open, mean) =
                 (std::mem::take(&mut self.open), 1.0 / std::mem::take(&mut self.open_s) as f64);
             let period = Period { work: open.work * mean, moved: self.moved + open.moved * mean };
+            let ended = std::mem::take(&mut self.ended);
             self.saturation
-                .add(Sample { served: period.work[Reads], moved: period.moved[Reads], total }, now);
+                .add(Sample { served: period.work[Reads], moved: period.moved[Reads], ended, total }, now);
             self.periods.truncate(PERIODS - 1);
             self.periods.push_front(period);
         }
@@ -122,7 +127,7 @@ mod tests {
     fn gauge_after(reports: &[f64]) -> Gauge {
         let mut gauge = Gauge::default();
         for (nth, work) in (1..).zip([0.5; 6].iter().chain(reports)) {
-            gauge.report(all(*work), 2.0, 10, Time(nth * 10_000));
+            gauge.report(all(*work), 0.0, 2.0, 10, Time(nth * 10_000));
             if nth == 6 {
                 gauge.change(all(0.25), Time(66_000));
             }
@@ -140,14 +145,14 @@ mod tests {
     #[test]
     fn one_long_report_does_not_show_a_capacity() {
         let mut gauge = gauge_after(&[]);
-        gauge.report(all(0.5), 2.0, 120, Time(180_000));
+        gauge.report(all(0.5), 0.0, 2.0, 120, Time(180_000));
         assert_eq!((gauge.history().len(), gauge.saturation.limit()), (7, None));
     }
 
     #[test]
     fn frequent_reports_are_no_more_evidence_than_the_usual_ones() {
         let mut gauge = Gauge::default();
-        (1..=30).for_each(|nth| gauge.report(all(0.5), 2.0, 2, Time(nth * 2_000)));
+        (1..=30).for_each(|nth| gauge.report(all(0.5), 0.0, 2.0, 2, Time(nth * 2_000)));
         assert_eq!(gauge.history().collect::<Vec<_>>(), [all(0.5); 6]);
     }
 }

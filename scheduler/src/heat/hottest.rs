@@ -11,7 +11,7 @@ const REGIONS_MAX: usize = 64;
 /// The mean load of a Region covers about this many reports.
 const MEAN_REPORTS: u64 = 3;
 /// A load that rises or falls by this factor is a new load.
-const NEW_LOAD_FACTOR: f64 = 2.0;
+pub(super) const NEW_LOAD_FACTOR: f64 = 2.0;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HotRegion {

@@ -22,7 +22,7 @@ use crate::model::{
     Load, LoadKind, RegionId, RegionMeta, RegionReport, StoreId, StoreTraffic, Time, Traffic,
 };
 use crate::store_map::StoreMap;
-use following::Carried;
+use following::{Arrival, Carried};
 pub(crate) use footprint::{Evidence, Footprint, Places, places};
 pub(crate) use gauge::{Gauge, HISTORY_S, IDLE_WORK, PERIOD_S, PERIODS};
 use hottest::{HotRegion, Hottest};
@@ -85,6 +85,7 @@ struct StoreHeat {
     gauge: Gauge,
     /// The mean of its last few reports. None before the first.
     load: Option<Measures>,
+    arrivals: Vec<Arrival>,
     reads: Hottest,
     writes: Hottest,
     /// The CPU use for each byte per second that is read from a Region whose own CPU use is not known.
@@ -230,11 +231,28 @@ impl Heat {
             self.least_stays_for -= 1;
         }
 
+        let ended = self.ended_arrivals(traffic, began).with(self.fallen_reads(traffic), |a, b| a + b);
+        let ended = self.work(Measures::of(ended, Load::default()))[WorkKind::Reads];
         let work = self.work(Measures::of(read, written));
         let total = self.work(self.total)[WorkKind::Reads];
         let heat = self.stores.get_or_insert_with(store, StoreHeat::default);
-        heat.gauge.report(work, total, seconds, now);
+        heat.gauge.report(work, ended, total, seconds, now);
         self.reads_reported(traffic, read, began, index);
+    }
+
+    /// The reads of the store's hot Regions that have fallen steeply in this report, without having moved.
+    fn fallen_reads(&self, traffic: &StoreTraffic) -> Load {
+        let Some(heat) = self.stores.get(traffic.store) else { return Load::default() };
+        let mut fallen: BTreeMap<RegionId, Load> =
+            heat.reads.iter().map(|(id, hot)| (id, hot.mean)).collect();
+        for (region, reads) in &traffic.regions {
+            let bytes = Load::of(*reads, traffic.interval_s).bytes;
+            if fallen.get(region).is_some_and(|known| bytes * hottest::NEW_LOAD_FACTOR >= known.bytes) {
+                fallen.remove(region);
+            }
+        }
+        fallen.retain(|region, _| !self.has_left(*region, traffic.store));
+        fallen.values().fold(Load::default(), |sum, load| sum.with(*load, |sum, load| sum + load))
     }
 
     /// Handles the reads of a store's Regions, which it has counted from `began` on. `total` has all its

@@ -58,6 +58,8 @@ pub(super) struct Sample {
     pub served: f64,
     /// The sum of the reads that Regions have brought and taken away so far.
     pub moved: f64,
+    /// The reads of Regions whose load has ended in this period.
+    pub ended: f64,
     /// The reads that all stores have served.
     pub total: f64,
 }
@@ -143,7 +145,7 @@ impl Saturation {
     /// The level at which the reports have stayed although the store got more.
     fn plateau(&self) -> Option<Shortfall> {
         let recent = self.samples.iter().take(MISSING_PERIODS);
-        let expected = recent.map(|it| it.moved).reduce(f64::min)?;
+        let mut expected = recent.map(|it| it.moved).reduce(f64::min)?;
         let present = self.peak(0);
         let (mut highest, mut rise) = (0.0_f64, 0.0_f64);
         for (age, sample) in self.samples.iter().enumerate() {
@@ -161,6 +163,7 @@ impl Saturation {
             {
                 return Some(Shortfall { reads: highest, missing });
             }
+            expected -= sample.ended;
         }
         None
     }
@@ -203,6 +206,7 @@ impl Saturation {
             served: mean(|it| it.served),
             moved: mean(|it| it.moved),
             total: mean(|it| it.total),
+            ended: 0.0,
         })
     }
 
@@ -228,8 +232,9 @@ mod tests {
     fn after(phases: &[(usize, f64, f64)]) -> (Option<f64>, bool) {
         let mut saturation = Saturation::default();
         let phases = [(6, 0.0, 0.5)].iter().chain(phases);
-        let samples =
-            phases.flat_map(|&(count, moved, served)| vec![Sample { served, moved, total: 2.0 }; count]);
+        let samples = phases.flat_map(|&(count, moved, served)| {
+            vec![Sample { served, moved, ended: 0.0, total: 2.0 }; count]
+        });
         (1..).zip(samples).for_each(|(nth, sample)| saturation.add(sample, Time(nth * 10_000)));
         (saturation.limit(), saturation.is_confirmed())
     }
@@ -265,7 +270,7 @@ mod tests {
             for nth in 0..16 {
                 let (served, moved, total) = if nth < 8 { (0.5, 0.0, 2.0) } else { (served, 0.06, total) };
                 let served = served + [0.01, -0.01][nth % 2];
-                saturation.add(Sample { served, moved, total }, Time(nth as u64 * 10_000));
+                saturation.add(Sample { served, moved, ended: 0.0, total }, Time(nth as u64 * 10_000));
             }
             saturation.limit().is_some()
         };
@@ -280,7 +285,7 @@ mod tests {
         for nth in 0..80 {
             let moved = if nth < 5 { 0.0 } else { 0.05 };
             let total = if nth < 75 { 2.0 } else { 1.8 };
-            saturation.add(Sample { served: 0.5 + moved, moved, total }, Time(nth * 10_000));
+            saturation.add(Sample { served: 0.5 + moved, moved, ended: 0.0, total }, Time(nth * 10_000));
             assert_eq!(saturation.limit(), None);
         }
     }

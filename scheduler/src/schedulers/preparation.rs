@@ -61,10 +61,8 @@ pub(super) fn awaited(cluster: &Cluster, now: Time) -> Option<(StoreId, Refusal)
 /// these uneven for the sake of the load, and a Region whose load is not known yet would pass for idle.
 pub(super) fn check_load_is_known(cluster: &Cluster, now: Time) -> Result<(), Refusal> {
     let left_ms = REGIONS_REPORT_MS.saturating_sub(now.ms_since(cluster.began));
-    let is_unknown = left_ms > 0
-        && cluster.balances_load()
-        && cluster.is_inherited
-        && cluster.heat.has_busy_store();
+    let is_unknown =
+        left_ms > 0 && cluster.balances_load() && cluster.is_inherited && cluster.heat.has_busy_store();
     if is_unknown { Err(Refusal::LoadUnknown { left_ms }) } else { Ok(()) }
 }
 

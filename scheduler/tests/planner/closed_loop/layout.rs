@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use scheduler::{Config, Input, Peer, PeerId, RegionId, StoreId, Time};
+use scheduler::{Config, Input, Peer, PeerId, RegionId, StoreId, StoreStats, Time};
 
 use super::run::Run;
 use crate::simulated::load::QUERY_BYTES;
@@ -222,6 +222,10 @@ impl Layout {
                     SimLoad { read, written, query_cpu_us: plan.query_cpu_us, has_follower_reads },
                 );
             }
+        }
+        // The planner has known the stores since they were empty, so it need not wait for their load.
+        for store in cluster.stores.keys().copied().collect::<Vec<_>>() {
+            cluster.send(Input::StoreHeartbeat(StoreStats { store, ..StoreStats::default() }));
         }
         cluster.step();
         let mut within = |ms: u64| Time(2_000 + chance.below(ms / 100) * 100);

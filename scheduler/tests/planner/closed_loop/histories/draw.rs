@@ -76,7 +76,7 @@ pub struct History {
 type Ingredient = fn(&mut History);
 
 /// Each ingredient with its probability.
-const INGREDIENTS: [(f64, &str, Ingredient); 24] = [
+const INGREDIENTS: [(f64, &str, Ingredient); 25] = [
     (0.3, "tide", History::tide),
     (0.3, "bursts", History::bursts),
     (0.3, "sweep", History::sweep),
@@ -101,6 +101,7 @@ const INGREDIENTS: [(f64, &str, Ingredient); 24] = [
     (0.3, "policy", History::add_policy),
     (0.1, "weight", History::weigh),
     (0.1, "TiFlash", History::add_tiflash),
+    (0.15, "recurring job", History::recur),
 ];
 
 impl History {
@@ -245,6 +246,18 @@ impl History {
                 self.surges.push(Surge { region, seconds: seconds.clone(), reads, writes });
             }
             at += (length * self.between(1.0, 3.0)) as u64;
+        }
+    }
+
+    /// A report reads the same Regions of one store again and again.
+    fn recur(&mut self) {
+        let led = (0..self.layout.regions.len()).filter(|at| self.layout.regions[*at].on[0] == 3);
+        let (regions, length) = (led.take(30).collect::<Vec<_>>(), self.between(20.0, 90.0) as u64);
+        let reads = self.reads * self.between(0.5, 2.0) / regions.len() as f64;
+        for at in (self.second()..CHANGES_S.end - length).step_by(3 * length as usize) {
+            let surge =
+                |region: &usize| Surge { region: *region, seconds: at..at + length, reads, writes: 0.0 };
+            self.surges.extend(regions.iter().map(surge));
         }
     }
 

@@ -132,7 +132,7 @@ fn a_store_can_be_removed_if_the_others_can_hold_all_voters() {
     let without_the_first = |peers| too_few(&planner(peers, true).0);
     assert_eq!(without_the_first("v v v v"), None);
     assert_eq!(without_the_first("v v v v?"), None, "it may come back");
-    assert_eq!(without_the_first("v v v v!"), None, "so may one that is down");
+    assert_eq!(without_the_first("v v v v!"), Some((2, 3)));
     assert_eq!(without_the_first("v v v v-"), Some((2, 3)));
     let (mut planner, _) = planner("v v v l", true);
     let label = StoreLabel { key: "engine".to_owned(), value: "tiflash".to_owned() };

@@ -7,7 +7,7 @@
 use smallvec::SmallVec;
 
 use super::shares::Level;
-use super::{Cluster, SchedulerName};
+use super::{Cluster, REGIONS_REPORT_MS, SchedulerName};
 use crate::config::HotBalance;
 use crate::heat::{Evidence, Footprint, HISTORY_S, IDLE_WORK, Measures, Work, WorkKind};
 use crate::index::Slot;
@@ -218,7 +218,7 @@ impl Cluster {
             // imbalance has now.
             let own = Work::from_fn(|at| if at == kind as usize { work } else { 0.0 });
             let back = cost(&LoadMove { work: own, ..*wanted }, pair);
-            harms |= -rate * horizon_s(&filled, &left, HISTORY_S, self.heat.now()) > back * HARM_PART;
+            harms |= -rate * self.longest_horizon_s(&filled, &left) > back * HARM_PART;
         }
         match (harms, helps) {
             (true, _) => Merit::Harms,
@@ -229,6 +229,16 @@ impl Cluster {
             }
             (false, _) => Merit::Neutral,
         }
+    }
+
+    /// How long the imbalance of two stores may have lasted. One that an earlier PD leader has left can be of
+    /// any age, and so can the moves that it made against it.
+    fn longest_horizon_s(&self, giver: &Level<'_>, taker: &Level<'_>) -> f64 {
+        let is_left = |since: Time| self.is_inherited && since.ms_since(self.began) < REGIONS_REPORT_MS;
+        if uneven_since(giver, taker).is_some_and(is_left) {
+            return HORIZON_S_MAX;
+        }
+        horizon_s(giver, taker, HISTORY_S, self.heat.now())
     }
 
     /// True if the move takes along work of a kind that presses one of its stores.
@@ -279,15 +289,14 @@ fn gain_per_s(giver: &Level<'_>, taker: &Level<'_>, work: f64, gap: f64) -> f64 
 
 /// How long an imbalance has lasted that a span shows. It can be older than the whole history.
 fn horizon_s(giver: &Level<'_>, taker: &Level<'_>, span_s: f64, now: Time) -> f64 {
-    if span_s < HISTORY_S || giver.now < 1.0 {
-        return span_s;
-    }
-    let since = if taker.now < 1.0 {
-        giver.record.uneven_since.min(taker.record.uneven_since)
-    } else {
-        giver.record.uneven_since
-    };
-    (now.ms_since(since) as f64 / 1_000.0).clamp(span_s, HORIZON_S_MAX)
+    let since = uneven_since(giver, taker).filter(|_| span_s >= HISTORY_S);
+    since.map_or(span_s, |since| (now.ms_since(since) as f64 / 1_000.0).clamp(span_s, HORIZON_S_MAX))
+}
+
+/// Since when the giver has been busy or the taker idle. None if the giver is below its share.
+fn uneven_since(giver: &Level<'_>, taker: &Level<'_>) -> Option<Time> {
+    let (busy, idle) = (giver.record.uneven_since, taker.record.uneven_since);
+    (giver.now >= 1.0).then(|| if taker.now < 1.0 { busy.min(idle) } else { busy })
 }
 
 /// The levels are those in the kind of work that the move is for.

@@ -79,7 +79,9 @@ impl Cluster {
 
         for store in self.stores.iter() {
             let Some((heard, cap)) = store.last_heartbeat.zip(self.disk_cap_kib(store)) else { continue };
-            let caps = self.recent_caps.get_or_insert_with(store.meta.id, VecDeque::new);
+            // Until a new planner has watched for long enough, each disk may have had room for what it holds.
+            let held = (self.began, store.disk_use.map_or(0, |it| it.weight_kib));
+            let caps = self.recent_caps.get_or_insert_with(store.meta.id, || VecDeque::from([held]));
             caps.retain(|(at, _)| *at != heard && now.ms_since(*at) < LASTING_MS);
             caps.push_back((heard, cap));
         }

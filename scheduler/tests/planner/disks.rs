@@ -37,7 +37,7 @@ fn a_disk_that_is_too_full_is_relieved_down_to_the_limit() {
     let mut cluster = SimCluster::new(unlimited(), 7, 6);
     cluster.add_regions(&spread(6, 300, 96));
     set_capacity(&mut cluster, 1, 150 * 96 * 100 / 94);
-    cluster.run(60_000);
+    cluster.run(120_000);
     comes_to_rest(&mut cluster);
     let used = used_percent(&cluster, 1);
     assert!((75..=80).contains(&used), "{used} % of disk 1 are used");
@@ -80,15 +80,19 @@ fn disk_space_is_counted_after_compression() {
     assert!(cluster.sizes_even(), "{:?}", cluster.sizes_mib());
 }
 
-/// The disk is 75 % full, and a compaction takes 8 % more for a minute. Later, other files do so for good.
+/// The disk is 75 % full, and a compaction takes 8 % more for a minute, once during a failover. Later,
+/// other files do so for good.
 #[test]
 fn a_disk_gives_replicas_away_only_for_lasting_use() {
     let mut cluster = SimCluster::new(unlimited(), 7, 6);
     cluster.add_regions(&spread(6, 300, 512));
     set_capacity(&mut cluster, 1, 100 << 10);
-    for _ in 0..3 {
+    for nth in 0..3 {
         cluster.run(20_000);
         cluster.store(1).other_bytes = 8 << 30;
+        if nth == 1 {
+            cluster.fail_over_to_follower(8);
+        }
         cluster.run(60_000);
         cluster.store(1).other_bytes = 0;
     }

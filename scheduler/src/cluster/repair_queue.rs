@@ -97,9 +97,10 @@ impl RepairQueue {
         self.lanes.values_mut().for_each(|lane| _ = lane.regions.remove(&region));
     }
 
-    /// All Regions in the order in which they have their turn.
+    /// All Regions, first those that can be repaired and then the stuck ones, each in the order of their turns.
     pub fn turn(&self) -> impl Iterator<Item = RegionId> + '_ {
-        self.lanes.values().flat_map(Lane::turn)
+        let lanes = |is_stuck| self.lanes.iter().filter(move |(id, _)| id.is_stuck == is_stuck);
+        lanes(false).chain(lanes(true)).flat_map(|(_, lane)| lane.turn())
     }
 
     /// The next `count` Regions of each lane, the most urgent lane first. However many urgent Regions have to
@@ -153,7 +154,7 @@ mod tests {
         queue.insert(RegionId(4), Urgency::Endangered { spare: 1 });
         queue.insert(RegionId(5), Urgency::Endangered { spare: 0 });
         queue.set_stuck(RegionId(5));
-        assert_eq!((turn(&queue), queue.len()), (vec![5, 4, 2, 3, 1], 5));
+        assert_eq!((turn(&queue), queue.len()), (vec![4, 2, 3, 5, 1], 5));
         let firsts: Vec<RegionId> = queue.turns(1).into_iter().flat_map(|(_, regions)| regions).collect();
         assert_eq!(firsts, [5, 4, 2, 1].map(RegionId));
     }

@@ -392,7 +392,8 @@ impl SimCluster {
         }
         self.drain();
         while let Some(command) = self.outbox.pop_front() {
-            if !self.deaf && self.stores[&command.store].alive {
+            // An earlier command may have merged the Region into another one.
+            if !self.deaf && self.stores[&command.store].alive && self.regions.contains_key(&command.region) {
                 let check = self.check_step.map(|check| (check, self.regions[&command.region].clone()));
                 self.carry_out(&command);
                 if let Some((check, before)) = check {

@@ -249,6 +249,16 @@ mod tests {
     }
 
     #[test]
+    fn reads_that_end_while_others_arrive_show_no_limit() {
+        let mut saturation = Saturation::default();
+        for nth in 1..=11 {
+            let (moved, ended) = (if nth > 6 { 0.1 } else { 0.0 }, if nth == 7 { 0.1 } else { 0.0 });
+            saturation.add(Sample { served: 0.5, moved, ended, total: 2.0 }, Time(nth * 10_000));
+        }
+        assert_eq!(saturation.limit(), None);
+    }
+
+    #[test]
     fn taking_the_excess_back_confirms_or_refutes_a_limit() {
         assert_eq!(after(&[(5, 0.1, 0.5), (5, -0.1, 0.4)]), (Some(0.5), true));
         assert_eq!(after(&[(5, 0.1, 0.5), (5, 0.0, 0.4)]), (None, false));

@@ -24,16 +24,14 @@ impl Content {
 /// The rule lists with their Regions. With several lists, this reads all Regions.
 pub(super) fn contents(cluster: &Cluster) -> Vec<(&ResolvedList, Content)> {
     let (index, rules) = (&cluster.index, &cluster.rules);
-    let tolerates_crowding =
-        |list: &ResolvedList| list.rules.iter().any(|it| it.has_locations() && !it.spreads);
     if let [only] = rules.in_use()
-        && !tolerates_crowding(only)
+        && !only.tolerates_crowding()
     {
         let (regions, kib) = (index.len() as u64, index.total_weight_kib());
         return vec![(only, Content { regions, kib, ..Content::default() })];
     }
     let empty = |list| {
-        let stores = if tolerates_crowding(list) { index.store_ids().len() } else { 0 };
+        let stores = if ResolvedList::tolerates_crowding(list) { index.store_ids().len() } else { 0 };
         (list, Content { voters_kib: vec![0; stores], ..Content::default() })
     };
     let mut all: Vec<_> = rules.all().iter().map(empty).collect();

@@ -133,11 +133,15 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
     let mut bins = Bins::new(bins);
     let mut moves = Vec::new();
     let mut is_full = false;
+    fill.spares_lone_voters = cluster.rules.in_use().iter().any(ResolvedList::tolerates_crowding);
     while !is_full {
         // Neighbours often have replicas and leaders on the same stores, so a plan that took them in order
         // could move the Regions of only a few leaders.
         let rotation = scattered(cluster.rotation + moves.len());
-        let filled = fill.next_move(&bins, rotation);
+        let mut filled = fill.next_move(&bins, rotation);
+        if filled.is_none() && std::mem::take(&mut fill.spares_lone_voters) {
+            filled = fill.next_move(&bins, rotation);
+        }
         let Some((slot, next)) = filled.or_else(|| fill.polish_move(bins.all(), rotation)) else { break };
         let (weight, leaders) = (signed(next.weight_kib), i64::from(next.with_leader));
         let left = bins.add(next.from, -weight, -1, -leaders).map_or(0, Bin::excess);
@@ -200,12 +204,15 @@ pub(super) struct Fill<'a> {
     lists: RefCell<Vec<OnceCell<Option<&'a ResolvedList>>>>,
     /// Number of moves that were checked.
     checked: Cell<usize>,
+    /// If some voters of a Region share a zone, only those change zones. Nothing else parts them if their rule
+    /// tolerates that, so a plan makes such moves first.
+    spares_lone_voters: bool,
 }
 
 impl<'a> Fill<'a> {
     pub(super) fn new(cluster: &'a Cluster, targets: &'a Targets, cause: Cause, now: Time) -> Fill<'a> {
-        let (effects, lists) = (PlannedEffects::default(), RefCell::default());
-        Fill { cluster, targets, cause, now, effects, moved: Vec::new(), lists, checked: Cell::new(0) }
+        let (effects, moved, lists, checked) = Default::default();
+        Fill { cluster, targets, cause, now, effects, moved, lists, checked, spares_lone_voters: false }
     }
 
     fn next_move(&self, bins: &Bins, rotation: usize) -> Option<Chosen> {
@@ -411,6 +418,9 @@ impl<'a> Fill<'a> {
         if self.checked.get() > CHECKED_MAX || !list.rules.iter().any(|r| r.allows(old) && r.allows(new)) {
             return false;
         }
+        if self.spares_lone_voters && list.tolerates_crowding() && self.leaves_crowded(slot, from, to) {
+            return false;
+        }
         let mut of_old = list.rules.iter().filter(|rule| rule.allows(old));
         // If no repair is possible, a replica may stand in for another rule that no store matches. It cannot
         // move then.
@@ -427,6 +437,15 @@ impl<'a> Fill<'a> {
             return rule.votes() == votes && stays_apart(rule);
         }
         check_move(self.cluster, &index.view(slot), from, to, self.now).is_ok()
+    }
+
+    /// True if a voter that is alone in its zone moves to another one, while others share theirs.
+    fn leaves_crowded(&self, slot: Slot, from: StoreId, to: StoreId) -> bool {
+        let (cluster, index) = (self.cluster, &self.cluster.index);
+        let voters = index.replicas(slot).into_iter().filter(|(_, role)| *role != ListRole::Learner);
+        let voters: SmallVec<[StoreId; 5]> = voters.map(|(store, _)| index.store_id(store)).collect();
+        let shares = |one: &StoreId| voters.iter().any(|it| it != one && cluster.share_zone(*one, *it));
+        voters.contains(&from) && !cluster.share_zone(from, to) && !shares(&from) && voters.iter().any(shares)
     }
 
     /// The rules of the Region.

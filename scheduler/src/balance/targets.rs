@@ -397,10 +397,8 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
             // Voters that share a domain only move apart for the sizes, unless their rule spreads them.
             let held =
                 |domain: &Vec<usize>| domain.iter().map(|at| content.voters_kib(stores[*at].slot)).sum();
-            let most_held: u64 = domains.iter().filter(|_| !rule.spreads).map(held).max().unwrap_or(0);
-            let fair_kib =
-                (compared_replicas(list, rule).div_ceil(taking.max(1)) as u64).saturating_mul(content.kib);
-            let is_crowded = most_held > fair_kib && !is_close(most_held, fair_kib);
+            let held: Vec<(u64, bool)> = domains.iter().map(|it| (held(it), is_taking(it))).collect();
+            let is_crowded = rule.has_locations() && !rule.spreads && is_crowded(&held, content.kib);
             if rule.count < taking || is_crowded {
                 join(&mut pools, &domains.concat());
             } else {
@@ -412,7 +410,8 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
             let witnesses_kib = content.regions * ListRole::Witness.weight_kib(0);
             let kib = if rule.is_witness { witnesses_kib } else { content.kib };
             let demand = size_demand(rule, kib as f64, domains);
-            let per_domain = if is_crowded { (0.0, most_held as f64) } else { demand.per_domain };
+            let most = held.iter().map(|(kib, _)| *kib as f64).fold(demand.per_domain.1, f64::max);
+            let per_domain = if is_crowded { (0.0, most) } else { demand.per_domain };
             sizes.push(Demand { per_domain, ..demand });
         }
         let mut leading: Vec<usize> =
@@ -437,6 +436,15 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
         leading_pool: leads[at].then(|| root(&leading_pools, at)),
     };
     stores.iter().enumerate().filter(|(at, _)| is_allowed[*at]).map(goal).collect()
+}
+
+/// True if the voters of Regions with this size could be spread more evenly. Each domain has the size of its
+/// voters, and whether it takes replicas.
+fn is_crowded(domains: &[(u64, bool)], kib: u64) -> bool {
+    let voters = (domains.iter().map(|(held, _)| held).sum::<u64>() + kib / 2) / kib.max(1);
+    let taking = domains.iter().filter(|(_, takes)| *takes).count().max(1) as u64;
+    let (least, most) = (voters / taking * kib, voters.div_ceil(taking) * kib);
+    domains.iter().any(|&(held, takes)| !is_close(held, held.clamp(if takes { least } else { 0 }, most)))
 }
 
 /// Joins the stores that can hold voters of the same Regions. Returns the pool of each store.

@@ -10,7 +10,7 @@ pub(crate) use sweep::{CHANGED_MAX, SWEEP_STEP_MS, Sweep};
 
 use smallvec::SmallVec;
 
-use crate::cluster::{CheckerName, Cluster, Opening, Urgency, Vacancy, comes_nearer};
+use crate::cluster::{CheckerName, Cluster, Opening, Urgency, Vacancy, leaves_nearer};
 use crate::config::Config;
 use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::operator::Cause;
@@ -211,13 +211,13 @@ fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<
     next
 }
 
-/// True if a voter of the nth rule comes nearer to another one when it moves between these stores.
+/// True if the voters get more crowded when one of the nth rule moves between these stores.
 fn crowds_voters(region: &RegionView, cluster: &Cluster, nth: usize, ends: [StoreId; 2]) -> bool {
     let (index, rule) = (&cluster.index, cluster.rules_of(region).rules.get(nth));
     let voters = region.meta.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
     let voters = voters.filter_map(|peer| index.slot_of(peer.store));
     let ends = index.slot_of(ends[0]).zip(index.slot_of(ends[1]));
-    rule.zip(ends).is_some_and(|(rule, ends)| comes_nearer(rule, voters, ends).is_some())
+    rule.zip(ends).is_some_and(|(rule, ends)| leaves_nearer(rule, voters, ends).is_some())
 }
 
 /// Like `next_fixes`, and adds the Region to the queue of unhealthy Regions or removes it from there.

@@ -82,7 +82,10 @@ pub(crate) fn check_move(
     let (from, to) = (slot(old)?, slot(new)?);
     let labels = cluster.stores.get(new).map_or(&[][..], |store| &store.meta.labels);
     rule.check_store((new, to), labels)?;
-    check_nearness(cluster, rule, cluster.neighbours(&fit, list, rule), (from, to))
+    match comes_nearer(rule, cluster.neighbours(&fit, list, rule), (from, to)) {
+        Some((other, level)) => Err(shares_location(cluster, rule, (to, other), level)),
+        None => Ok(()),
+    }
 }
 
 /// The first of `holders` to which a replica comes closer when it moves between two stores. Also returns the
@@ -101,16 +104,16 @@ pub(crate) fn comes_nearer(
     })
 }
 
-fn check_nearness(
-    cluster: &Cluster,
+/// Like [`comes_nearer`], for a replica that has to leave. It may come nearer to some holders if its new
+/// location is no more crowded than the old one, as when two of five voters share another zone than before.
+pub(crate) fn leaves_nearer(
     rule: &ResolvedRule,
-    holders: impl Iterator<Item = StoreSlot>,
+    holders: impl Iterator<Item = StoreSlot> + Clone,
     (old, new): (StoreSlot, StoreSlot),
-) -> Result<(), Refusal> {
-    match comes_nearer(rule, holders, (old, new)) {
-        Some((other, level)) => Err(shares_location(cluster, rule, (new, other), level)),
-        None => Ok(()),
-    }
+) -> Option<(StoreSlot, usize)> {
+    let crowding = |store| rule.crowding(store, holders.clone().filter(|holder| *holder != old));
+    comes_nearer(rule, holders.clone(), (old, new))
+        .filter(|(_, level)| *level < rule.isolation_levels || crowding(new) > crowding(old))
 }
 
 fn shares_location(
@@ -501,7 +504,10 @@ impl VacantPlace<'_> {
         let old = self.vacancy.store().and_then(|old| cluster.index.slot_of(old));
         match (self.vacancy, old) {
             (Vacancy::Leaving(_), Some(old)) => {
-                check_nearness(cluster, self.rule, self.compared.iter().copied(), (old, new))
+                match leaves_nearer(self.rule, self.compared.iter().copied(), (old, new)) {
+                    Some((other, level)) => Err(shares_location(cluster, self.rule, (new, other), level)),
+                    None => Ok(()),
+                }
             }
             (Vacancy::Crowded(_), Some(old)) => self.check_less_crowded(cluster, (old, new)),
             (_, _) => self.check_isolation(cluster, new),

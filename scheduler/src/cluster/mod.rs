@@ -43,7 +43,7 @@ pub(crate) use choose_leader::{
     is_good_leader, leaders_after_one_more,
 };
 pub(crate) use choose_store::{
-    Opening, Vacancy, check_move, check_opening, choose_store, comes_nearer, last_resort,
+    Opening, Vacancy, check_move, check_opening, choose_store, comes_nearer, last_resort, leaves_nearer,
 };
 pub(crate) use claims::Side;
 pub(crate) use disks::Density;

@@ -228,6 +228,11 @@ fn refusal(store: StoreId, reserved_by: Option<&StoreLabel>, rule: Option<&Resol
 }
 
 impl ResolvedList {
+    /// True if a rule keeps its voters apart when they move, but moves none only to spread them.
+    pub fn tolerates_crowding(&self) -> bool {
+        self.rules.iter().any(|rule| rule.has_locations() && !rule.spreads)
+    }
+
     fn of(mut rules: Vec<ResolvedRule>, uses_witnesses: bool) -> ResolvedList {
         // The leader needs the data, and so does at least one voter. tikv/pd accepts rules that ask for less.
         rules.iter_mut().for_each(|rule| rule.is_witness &= rule.role != TargetRole::Leader);

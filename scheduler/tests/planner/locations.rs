@@ -309,7 +309,54 @@ fn a_rule_without_location_labels_returns_to_a_zone_that_was_lost() {
     cluster.run_until(300_000, "three voters in two zones", SimCluster::all_replicated);
     cluster.revive_all();
     cluster.run_until(300_000, "the sizes are even", |c| c.sizes_even() && c.all_replicated());
-    assert!(sharing(&cluster) <= 120 / 3, "{} Regions share a zone", sharing(&cluster));
+    // Sizes count as even within a band, so the zone does not get quite all replicas back.
+    assert!(sharing(&cluster) <= 120 / 20, "{} Regions share a zone", sharing(&cluster));
+}
+
+/// Stores with these zones hold 120 Regions on the stores that `on` returns. The rules have no location
+/// labels, and each asks for voters in some zones.
+fn under_policy(zones: &str, rules: &[(i64, &str)], on: impl Fn(u64) -> Vec<u64>) -> SimCluster {
+    let mut cluster = SimCluster::new(with_zones(), 7, zones.len() as u64);
+    (1..).zip(zones.chars()).for_each(|(store, zone)| cluster.label(store, &[("zone", &zone.to_string())]));
+    let rule = |(count, zones): &(i64, &str)| {
+        let values = zones.chars().map(String::from).collect();
+        let label_constraints = vec![LabelConstraint { values, ..LabelConstraint::is("zone", "") }];
+        PlacementRule { label_constraints, ..PlacementRule::new("pd", zones, TargetRole::Voter, *count) }
+    };
+    cluster.send(Input::Rules(PlacementRules::new(rules.iter().map(rule).collect(), Vec::new()).unwrap()));
+    cluster.add_regions(&(0..120).map(|nth| (on(nth), 20)).collect::<Vec<_>>());
+    cluster.run(20_000);
+    cluster
+}
+
+#[test]
+fn a_policy_with_any_number_of_rules_and_voters_fills_a_new_zone() {
+    let without =
+        |count: u64| move |nth: u64| (1..=count).filter(|store| *store != nth % count + 1).collect();
+    for mut cluster in [
+        under_policy("aabbbb", &[(1, "a"), (2, "bn")], |nth| vec![1 + nth % 2, 3 + nth % 2, 5 + nth % 2]),
+        under_policy("abcabc", &[(5, "abcn")], without(6)),
+        under_policy("aabbb", &[(4, "abn")], without(5)),
+        under_policy("aaab", &[(3, "abn")], |nth| vec![1 + nth % 3, 1 + (nth + 1) % 3, 4]),
+    ] {
+        let (new, mean) = (cluster.stores.len() as u64 + 1, cluster.sizes_mib()[&StoreId(3)]);
+        cluster.add_store(new);
+        cluster.label(new, &[("zone", "n")]);
+        cluster.run(180_000);
+        let sizes = cluster.sizes_mib();
+        assert!(sizes[&StoreId(new)] * 3 > mean * 2, "{sizes:?}");
+    }
+}
+
+#[test]
+fn a_drain_may_change_which_zone_has_two_voters() {
+    for mut cluster in [
+        under_policy("abcabcc", &[(5, "abc")], |nth| vec![1, 4, 2, 5, [3, 6, 7][nth as usize % 3]]),
+        under_policy("aabbb", &[(3, "ab")], |nth| vec![1, 2, 3 + nth % 3]),
+    ] {
+        cluster.set_state(1, NodeState::Removing);
+        cluster.run_until(180_000, "store 1 has nothing", |c| !c.holds_any(1));
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::fmt;
 
 use super::{Placement, StoreStatus};
 use crate::index::StoreSlot;
-use crate::model::StoreProblem;
+use crate::model::{StoreHealth, StoreProblem};
 use crate::refusal::Refusal;
 use crate::rules::{ResolvedList, ResolvedRule, RuleName};
 
@@ -99,14 +99,18 @@ impl Placement {
     /// The rule for voters that too few stores would match if this store were removed. None when enough would
     /// be left, or when the store holds no voters anyway.
     ///
-    /// Disconnected stores count, because most of them are back before a removal ends. As in tikv/pd, rules
-    /// for learners do not count: the store keeps their replicas until another store can take them, or until
-    /// the rule is removed.
+    /// Stores that are down count only if this one is down too, because a working store that is being removed
+    /// takes none of their replicas. As in tikv/pd, rules for learners do not count: the store keeps their
+    /// replicas until another store can take them, or until the rule is removed.
     pub(crate) fn too_few_stores_without(&self, without: StoreSlot) -> Option<Shortage> {
-        let is_there = |s: &StoreStatus| {
-            matches!(s.health.problem(), None | Some(StoreProblem::Disconnected)) && !s.is_offline
+        let is_down = |s: &StoreStatus| {
+            !matches!(s.health.problem_of_missed(), None | Some(StoreProblem::Disconnected))
         };
         let shortage = |rule: &ResolvedRule| {
+            let counts_down = self.matching(rule, is_down).contains(&without);
+            let is_there = |s: &StoreStatus| {
+                !s.is_offline && s.health != StoreHealth::Removed && (counts_down || !is_down(s))
+            };
             let left = self.matching(rule, is_there).into_iter().filter(|store| *store != without).count();
             (left < rule.count).then(|| Shortage::of(rule, RuleName::clone(&rule.name), left))
         };

@@ -134,6 +134,7 @@ fn a_store_can_be_removed_if_the_others_can_hold_all_voters() {
     assert_eq!(without_the_first("v v v v?"), None, "it may come back");
     assert_eq!(without_the_first("v v v v!"), Some((2, 3)));
     assert_eq!(without_the_first("v v v v-"), Some((2, 3)));
+    assert_eq!(without_the_first("v! v v v!"), None, "no working store leaves");
     let (mut planner, _) = planner("v v v l", true);
     let label = StoreLabel { key: "engine".to_owned(), value: "tiflash".to_owned() };
     let reserved = StoreMeta { id: StoreId(4), labels: vec![label], ..StoreMeta::default() };

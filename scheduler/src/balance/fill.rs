@@ -138,8 +138,11 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
         // Neighbours often have replicas and leaders on the same stores, so a plan that took them in order
         // could move the Regions of only a few leaders.
         let rotation = scattered(cluster.rotation + moves.len());
+        let checked = fill.checked.get();
         let mut filled = fill.next_move(&bins, rotation);
         if filled.is_none() && std::mem::take(&mut fill.spares_lone_voters) {
+            // Otherwise, the moves that were refused only for that could use up all checks.
+            fill.checked.set(checked);
             filled = fill.next_move(&bins, rotation);
         }
         let Some((slot, next)) = filled.or_else(|| fill.polish_move(bins.all(), rotation)) else { break };

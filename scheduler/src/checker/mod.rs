@@ -185,7 +185,7 @@ fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<
         // A learner that another move has left behind may be in the wrong location for a drain.
         if let PlacementFix::Replace { old, cause: Cause::ReplaceOfflinePeer, learner, rule } = fix {
             let ready = fit.peers().iter().filter(|p| p.place == Place::Joining && p.rule == Some(*rule));
-            let is_apart = |new: &Peer| !crowds_voters(region, cluster, *rule, [old.store, new.store]);
+            let is_apart = |new: &Peer| !crowds_voters(region, fit, cluster, *rule, [old.store, new.store]);
             *learner = learner.and(ready.map(|p| p.peer).find(is_apart));
         }
     }
@@ -212,12 +212,18 @@ fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<
 }
 
 /// True if the voters get more crowded when one of the nth rule moves between these stores.
-fn crowds_voters(region: &RegionView, cluster: &Cluster, nth: usize, ends: [StoreId; 2]) -> bool {
+fn crowds_voters(
+    region: &RegionView,
+    fit: &RegionFit,
+    cluster: &Cluster,
+    nth: usize,
+    ends: [StoreId; 2],
+) -> bool {
     let (index, rule) = (&cluster.index, cluster.rules_of(region).rules.get(nth));
     let voters = region.meta.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
     let voters = voters.filter_map(|peer| index.slot_of(peer.store));
     let ends = index.slot_of(ends[0]).zip(index.slot_of(ends[1]));
-    rule.zip(ends).is_some_and(|(rule, ends)| leaves_nearer(rule, voters, ends).is_some())
+    rule.zip(ends).is_some_and(|(rule, ends)| leaves_nearer(cluster, fit, rule, voters, ends).is_some())
 }
 
 /// Like `next_fixes`, and adds the Region to the queue of unhealthy Regions or removes it from there.

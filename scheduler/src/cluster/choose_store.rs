@@ -8,7 +8,7 @@ use super::{
 };
 use crate::config::KeyRange;
 use crate::index::{ListRole, StoreSlot};
-use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
+use crate::model::{NodeState, PeerRole, RegionView, StoreId, StoreState, Time};
 use crate::operator::Cause;
 use crate::placement::{self, PeerFit, RegionFit};
 use crate::refusal::{Refusal, RefusalKind};
@@ -104,16 +104,28 @@ pub(crate) fn comes_nearer(
     })
 }
 
-/// Like [`comes_nearer`], for a replica that has to leave. It may come nearer to some holders if its new
-/// location is no more crowded than the old one, as when two of five voters share another zone than before.
+/// Like [`comes_nearer`], for a replica that has to leave. It may come nearer to some holders if working voters
+/// crowd its old location just as much, as when two of five voters share another zone than before.
 pub(crate) fn leaves_nearer(
+    cluster: &Cluster,
+    fit: &RegionFit,
     rule: &ResolvedRule,
     holders: impl Iterator<Item = StoreSlot> + Clone,
     (old, new): (StoreSlot, StoreSlot),
 ) -> Option<(StoreSlot, usize)> {
-    let crowding = |store| rule.crowding(store, holders.clone().filter(|holder| *holder != old));
-    comes_nearer(rule, holders.clone(), (old, new))
-        .filter(|(_, level)| *level < rule.isolation_levels || crowding(new) > crowding(old))
+    let is_working_voter = |holder: &StoreSlot| {
+        fit.peers().iter().any(|p| {
+            p.peer.store == cluster.index.store_id(*holder)
+                && p.peer.role == PeerRole::Voter
+                && !p.health.state().is_lost()
+                && p.health.store.health.problem_of_missed().is_none()
+        })
+    };
+    let others = holders.clone().filter(|holder| *holder != old);
+    comes_nearer(rule, holders, (old, new)).filter(|(_, level)| {
+        *level < rule.isolation_levels
+            || rule.crowding(new, others.clone()) > rule.crowding(old, others.filter(is_working_voter))
+    })
 }
 
 fn shares_location(
@@ -269,7 +281,7 @@ fn choose_as(
     let fit = cluster.fit(region, &[], now);
     let others = others(cluster, &fit, vacancy);
     let compared: Vec<StoreSlot> = cluster.neighbours(&fit, list, rule).collect();
-    let place = VacantPlace { rule, vacancy, others: &others, compared: &compared };
+    let place = VacantPlace { rule, vacancy, fit: &fit, others: &others, compared: &compared };
 
     let range = KeyRange { start_key: region.meta.start_key.clone(), end_key: region.meta.end_key.clone() };
     let group = cluster.affinity_group(&range);
@@ -431,7 +443,7 @@ pub(crate) fn check_opening(
     let fit = cluster.fit(region, &[], now);
     let others = others(cluster, &fit, vacancy);
     let compared: Vec<StoreSlot> = cluster.neighbours(&fit, list, rule).collect();
-    let place = VacantPlace { rule, vacancy, others: &others, compared: &compared };
+    let place = VacantPlace { rule, vacancy, fit: &fit, others: &others, compared: &compared };
     place.check_location(cluster, slot)
 }
 
@@ -483,6 +495,7 @@ fn others(cluster: &Cluster, fit: &RegionFit, vacancy: Vacancy) -> Vec<StoreSlot
 struct VacantPlace<'a> {
     rule: &'a ResolvedRule,
     vacancy: Vacancy,
+    fit: &'a RegionFit,
     /// The stores of the replicas that stay.
     others: &'a [StoreSlot],
     /// The stores of all replicas that should be in other locations, including the one that is replaced.
@@ -504,7 +517,7 @@ impl VacantPlace<'_> {
         let old = self.vacancy.store().and_then(|old| cluster.index.slot_of(old));
         match (self.vacancy, old) {
             (Vacancy::Leaving(_), Some(old)) => {
-                match leaves_nearer(self.rule, self.compared.iter().copied(), (old, new)) {
+                match leaves_nearer(cluster, self.fit, self.rule, self.compared.iter().copied(), (old, new)) {
                     Some((other, level)) => Err(shares_location(cluster, self.rule, (new, other), level)),
                     None => Ok(()),
                 }

@@ -2,8 +2,8 @@
 
 use crate::simulated::SimCluster;
 use scheduler::{
-    Config, Input, KeyRange, LabelConstraint, NodeState, Peer, PeerId, PlacementRule, PlacementRules, Rate,
-    Refusal, RefusalKind, RegionId, StoreId, StoreLimit, TargetRole,
+    Config, ConstraintOp, Input, KeyRange, LabelConstraint, NodeState, Peer, PeerId, PlacementRule,
+    PlacementRules, Rate, Refusal, RefusalKind, RegionId, StoreId, StoreLimit, TargetRole,
 };
 
 fn with_zones() -> Config {
@@ -313,9 +313,14 @@ fn a_rule_without_location_labels_returns_to_a_zone_that_was_lost() {
     assert!(sharing(&cluster) <= 120 / 20, "{} Regions share a zone", sharing(&cluster));
 }
 
-/// Stores with these zones hold 120 Regions on the stores that `on` returns. The rules have no location
+/// Stores with these zones hold Regions on the stores that `on` returns. The rules have no location
 /// labels, and each asks for voters in some zones.
-fn under_policy(zones: &str, rules: &[(i64, &str)], on: impl Fn(u64) -> Vec<u64>) -> SimCluster {
+fn under_policy(
+    zones: &str,
+    rules: &[(i64, &str)],
+    regions: u64,
+    on: impl Fn(u64) -> Vec<u64>,
+) -> SimCluster {
     let mut cluster = SimCluster::new(with_zones(), 7, zones.len() as u64);
     (1..).zip(zones.chars()).for_each(|(store, zone)| cluster.label(store, &[("zone", &zone.to_string())]));
     let rule = |(count, zones): &(i64, &str)| {
@@ -324,7 +329,7 @@ fn under_policy(zones: &str, rules: &[(i64, &str)], on: impl Fn(u64) -> Vec<u64>
         PlacementRule { label_constraints, ..PlacementRule::new("pd", zones, TargetRole::Voter, *count) }
     };
     cluster.send(Input::Rules(PlacementRules::new(rules.iter().map(rule).collect(), Vec::new()).unwrap()));
-    cluster.add_regions(&(0..120).map(|nth| (on(nth), 20)).collect::<Vec<_>>());
+    cluster.add_regions(&(0..regions).map(|nth| (on(nth), 20)).collect::<Vec<_>>());
     cluster.run(20_000);
     cluster
 }
@@ -334,10 +339,12 @@ fn a_policy_with_any_number_of_rules_and_voters_fills_a_new_zone() {
     let without =
         |count: u64| move |nth: u64| (1..=count).filter(|store| *store != nth % count + 1).collect();
     for mut cluster in [
-        under_policy("aabbbb", &[(1, "a"), (2, "bn")], |nth| vec![1 + nth % 2, 3 + nth % 2, 5 + nth % 2]),
-        under_policy("abcabc", &[(5, "abcn")], without(6)),
-        under_policy("aabbb", &[(4, "abn")], without(5)),
-        under_policy("aaab", &[(3, "abn")], |nth| vec![1 + nth % 3, 1 + (nth + 1) % 3, 4]),
+        under_policy("aabbbb", &[(1, "a"), (2, "bn")], 120, |nth| {
+            vec![1 + nth % 2, 3 + nth % 2, 5 + nth % 2]
+        }),
+        under_policy("abcabc", &[(5, "abcn")], 120, without(6)),
+        under_policy("aabbb", &[(4, "abn")], 120, without(5)),
+        under_policy("aaab", &[(3, "abn")], 120, |nth| vec![1 + nth % 3, 1 + (nth + 1) % 3, 4]),
     ] {
         let (new, mean) = (cluster.stores.len() as u64 + 1, cluster.sizes_mib()[&StoreId(3)]);
         cluster.add_store(new);
@@ -351,12 +358,51 @@ fn a_policy_with_any_number_of_rules_and_voters_fills_a_new_zone() {
 #[test]
 fn a_drain_may_change_which_zone_has_two_voters() {
     for mut cluster in [
-        under_policy("abcabcc", &[(5, "abc")], |nth| vec![1, 4, 2, 5, [3, 6, 7][nth as usize % 3]]),
-        under_policy("aabbb", &[(3, "ab")], |nth| vec![1, 2, 3 + nth % 3]),
+        under_policy("abcabcc", &[(5, "abc")], 120, |nth| vec![1, 4, 2, 5, [3, 6, 7][nth as usize % 3]]),
+        under_policy("aabbb", &[(3, "ab")], 120, |nth| vec![1, 2, 3 + nth % 3]),
     ] {
         cluster.set_state(1, NodeState::Removing);
         cluster.run_until(180_000, "store 1 has nothing", |c| !c.holds_any(1));
     }
+}
+
+#[test]
+fn the_last_working_voter_of_a_zone_stays_beside_a_dead_voter_or_a_learner() {
+    let mut with_dead = under_policy("aabbccc", &[(5, "abc")], 120, |_| vec![3, 1, 2, 4, 5]);
+    with_dead.kill(2);
+    with_dead.run(30_000);
+
+    let mut with_learner = under_policy("abcb", &[(3, "abc")], 120, |_| vec![2, 1, 3]);
+    with_learner.add_store(5);
+    with_learner.label(5, &[("zone", "a"), ("use", "reports")]);
+    let rule = |role, count: i64, op| PlacementRule {
+        label_constraints: vec![LabelConstraint { op, ..LabelConstraint::is("use", "reports") }],
+        location_labels: vec!["zone".to_owned()],
+        ..PlacementRule::new("pd", &count.to_string(), role, count)
+    };
+    let rules =
+        vec![rule(TargetRole::Voter, 3, ConstraintOp::NotIn), rule(TargetRole::Learner, 1, ConstraintOp::In)];
+    with_learner.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
+    with_learner.run_until(120_000, "the learners are there", |c| c.all_hold(5));
+
+    for mut cluster in [with_dead, with_learner] {
+        cluster.set_state(1, NodeState::Removing);
+        cluster.run(60_000);
+        assert!(cluster.all_hold(1));
+    }
+}
+
+/// The search for voters that share a zone finds none to move, however long it takes.
+#[test]
+fn a_new_zone_fills_in_a_large_cluster_where_only_lone_voters_can_move_there() {
+    let zones = "a".repeat(80) + &"b".repeat(40);
+    let on = |nth: u64| (0..3).map(|at| 1 + (nth + at) % 3 * 40 + nth % 40).collect();
+    let mut cluster = under_policy(&zones, &[(2, "a"), (1, "bn")], 40_000, on);
+    for store in 121..=160 {
+        cluster.add_store(store);
+        cluster.label(store, &[("zone", "n")]);
+    }
+    cluster.run_until(30_000, "a replica has moved", |c| c.copies > 0);
 }
 
 #[test]

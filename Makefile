@@ -41,7 +41,7 @@ setup: ## Report missing programs, and install those that the tests need (as roo
 .PHONY: playground
 playground: ## Run a local cluster under load: ARGS="--seconds 90 --chaos", ARGS="--real DIR", ARGS=--help
 	@tools/scripts/setup --check
-	@cargo build -p pd-server -p store -p pd-client -p playground $(if $(filter --real%,$(ARGS)),--features playground/real)
+	@cargo build -p pd-server -p store -p pd-ctl -p playground $(if $(filter --real%,$(ARGS)),--features playground/real)
 	@$(PROGRAMS)/playground $(ARGS)
 
 .PHONY: check
@@ -142,5 +142,5 @@ simulate: ## Run planner scenarios in simulated time: CASE=drain, ARGS=--help
 
 .PHONY: bench
 bench: ## Measure the hot paths, print a table and write target/bench.json
-	cargo build --profile dist -p pd-server -p pd-client -p tools --bin pd-server --bin pd-ctl --bin bench
+	cargo build --profile dist -p pd-server -p pd-ctl -p tools --bin pd-server --bin pd-ctl --bin bench
 	@$(TARGET)/dist/bench $(ARGS)

@@ -7,8 +7,6 @@ mod credentials;
 mod discovery;
 mod endpoint;
 mod error;
-#[cfg(feature = "fuzz")]
-pub mod fuzz;
 mod gc;
 mod header;
 mod heartbeat;

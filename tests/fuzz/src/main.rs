@@ -8,7 +8,7 @@ type Parser = (&'static str, fn(&[u8]), &'static [&'static str]);
 fn parsers() -> Vec<Parser> {
     [
         dashboard::fuzz::PARSERS,
-        pd_client::fuzz::PARSERS,
+        pd_ctl::fuzz::PARSERS,
         pd_http::fuzz::PARSERS,
         pd_kv::state::fuzz::PARSERS,
         pd_member::fuzz::PARSERS,

@@ -320,7 +320,7 @@ fn cargo_installs_the_programs_from_a_clone() -> Result<()> {
     cargo.args(["install", "--locked", "--debug", "--git", &format!("file://{}", clone.display())]);
     // All three programs use this directory, and it is kept for the next run.
     cargo.env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("install"));
-    run(cargo.arg("--root").arg(&installed).args(["pd-server", "pd-client", "store"]))?;
+    run(cargo.arg("--root").arg(&installed).args(["pd-server", "pd-ctl", "store"]))?;
     for program in PROGRAMS {
         let said = run(Command::new(installed.join("bin").join(program)).arg("--version"))?;
         ensure!(said.contains(env!("CARGO_PKG_VERSION")), "{program}: {said}");

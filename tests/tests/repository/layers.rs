@@ -13,7 +13,7 @@ use crate::root;
 const LAYERS: [&[&str]; 7] = [
     &["libs/api", "libs/disk", "libs/input", "libs/tls", "proto"],
     &["dashboard", "pd-client", "raft-core", "scheduler"],
-    &["tests/models"],
+    &["pd-ctl", "tests/models"],
     &["tests/testkit"],
     &["pd-server", "store"],
     &["tools"],
@@ -126,7 +126,7 @@ fn raft_core_links_no_database() -> Result<()> {
 /// Cargo would turn these features on for the whole program that uses a library.
 #[test]
 fn the_libraries_do_not_change_the_json_of_their_host() -> Result<()> {
-    for library in ["raft-core", "pd-client --no-default-features"] {
+    for library in ["raft-core", "pd-client"] {
         let tree = cargo(&format!("tree -p {library} -e normal --prefix none --format {{p}}:{{f}}"))?;
         ensure!(!tree.contains("preserve_order") && !tree.contains("float_roundtrip"), "{tree}");
     }

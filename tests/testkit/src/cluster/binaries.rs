@@ -12,7 +12,7 @@ type Program<'a> = (&'a str, &'a str);
 
 const PD_SERVER: Program<'_> = ("pd-server", "pd-server");
 const STORE: Program<'_> = ("store", "store");
-const PD_CTL: Program<'_> = ("pd-client", "pd-ctl");
+const PD_CTL: Program<'_> = ("pd-ctl", "pd-ctl");
 
 /// The programs that this process has brought up to date.
 static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());

@@ -156,7 +156,7 @@ fn scenes() -> Vec<(&'static str, ClusterData)> {
 
 #[test]
 fn generated_frames_are_current() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/bin/pd-ctl/top/frames");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/top/frames");
     let theme = Theme { colour: true, unicode: true };
     let mut wrong = Vec::new();
     for (name, cluster_data) in scenes() {

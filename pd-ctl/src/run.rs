@@ -115,6 +115,22 @@ pub async fn execute(typed: Typed) -> u8 {
     }
 }
 
+/// Runs a line as the shell would, but returns the response or the error with the exit code, instead of
+/// printing it. The simulation's operator uses this.
+pub async fn output(line: &str) -> (String, u8) {
+    let run = async {
+        let words = shell::words::split(line).map_err(Failure::typed)?;
+        let typed = parser::parse(&ROOT, &words).map_err(|(_, failure)| failure)?;
+        let form = Form::named(typed.args.flag("output")).unwrap_or(Form::Usual);
+        let response = respond(ROOT.at(&typed.path), typed.args, &typed.path, form).await?;
+        let code = response.code;
+        Ok((response.shown(form), code))
+    };
+    run.await.unwrap_or_else(|failure: Failure| {
+        (format!("{}hint: {}\n", failure.words, failure.advice_for(ROOT.name)), failure.code)
+    })
+}
+
 async fn respond(
     command: &Command,
     args: Args,

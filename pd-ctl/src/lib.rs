@@ -8,6 +8,8 @@ mod command;
 mod command_output;
 mod completion;
 mod failure;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
 mod health;
 mod help;
 mod jq;
@@ -26,16 +28,5 @@ mod units;
 mod unsupported;
 mod why;
 
-use std::process::ExitCode;
-
-fn main() -> ExitCode {
-    let words: Result<Vec<String>, _> =
-        std::env::args_os().skip(1).map(std::ffi::OsString::into_string).collect();
-    let Ok(words) = words else {
-        eprintln!(
-            "an argument is not UTF-8; keys with other bytes can be written in hexadecimal (--format=hex)"
-        );
-        return ExitCode::from(failure::FAILED);
-    };
-    ExitCode::from(run::program(&words))
-}
+pub use failure::FAILED;
+pub use run::{output, program};

@@ -1,12 +1,9 @@
-//! Fuzz targets for the parsers of `pd-ctl`, whose source files are included here. They are not part of the
-//! library's API.
+//! Fuzz targets for the parsers of `pd-ctl`.
 
 use std::fmt::Write;
 
-#[path = "bin/pd-ctl/key_text.rs"]
-mod key_text;
-#[path = "bin/pd-ctl/shell/words.rs"]
-mod words;
+use crate::key_text;
+use crate::shell::words;
 
 /// Splits a line of the shell into words. When each word is quoted, the same words must come out again.
 fn typed_line(data: &[u8]) {

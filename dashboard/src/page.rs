@@ -46,7 +46,6 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
     };
     let base = format!("assets/{}/", assets.hash);
     let tidb_dashboard = snapshot.members.as_ref().and_then(|members| members.tidb_dashboard_url.as_deref());
-    let conditions = serde_json::json!(api::step_conditions().collect::<Vec<_>>()).to_string();
     let values = [
         ("base", base.as_str()),
         ("api", "pd/api/v2/"),
@@ -62,7 +61,6 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
         ),
         ("member", &html::text(&snapshot.member)),
         ("tidb_dashboard", &html::text(tidb_dashboard.unwrap_or_default())),
-        ("conditions", &html::text(&conditions)),
         ("as_of", &as_of),
         ("as_of_ms", &now_ms.to_string()),
     ];
@@ -127,10 +125,10 @@ fn push_cause(out: &mut String, checks: &[&Check], now_ms: u64) {
          data-severity=\"{kind}\"></span><div class=\"head\"><strong class=\"headline\">{headline}</strong> \
          <span class=\"word\">{kind}</span></div><div class=\"next\">"
     );
-    for command in &worst.next {
-        let _ = write!(out, "<span class=\"command\"><code>{}</code></span>", html::text(command));
-        if let Some(condition) = api::step_condition(command) {
-            let _ = write!(out, "<span class=\"quiet\">{condition}</span>");
+    for step in api::Step::of_response(&worst.steps, &worst.next) {
+        let _ = write!(out, "<span class=\"command\"><code>{}</code></span>", html::text(&step.action));
+        if let Some(condition) = step.caution() {
+            let _ = write!(out, "<span class=\"quiet\">{}</span>", html::text(&condition));
         }
     }
     out.push_str("</div>");

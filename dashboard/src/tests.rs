@@ -285,6 +285,7 @@ async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
         cause: Some(CheckCause { code: Code::StoreDown, subject: Some(Subject::Store(4)) }),
         subjects: vec![],
         more: 0,
+        steps: vec![api::Step::why_store(4).only_if("<it> is right")],
         next: vec!["pd-ctl why store 4".into()],
         muted_until_ms: None,
     };
@@ -305,7 +306,7 @@ async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
     assert!(page.contains("<dd>1,204 <small>&lt;b&gt;worst&lt;/b&gt;</small></dd>"), "{page}");
     assert!(!page.contains("<script>alert"), "{page}");
     assert!(page.contains(r#"data-tidb-dashboard="http://tidb.invalid/&quot;&gt;&lt;b&gt;""#), "{page}");
-    assert!(page.contains("hold ..&quot;,&quot;only if the stop is planned"), "{page}");
+    assert!(page.contains("only if &lt;it&gt; is right"), "{page}");
     assert_eq!(page.matches("{{").count(), 2, "a marker was not filled: {page}");
 }
 

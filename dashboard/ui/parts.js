@@ -166,18 +166,17 @@ export function command(text) {
   return h("span", { class: "command" }, isElsewhere ? h("a", { href: `${place}?why=1` }, code) : code, button);
 }
 
-/** A command that the server suggests, with its condition if it is not always right. @param {string} text */
-export function suggestion(text) {
-  const condition = conditionOf(text, JSON.parse(document.documentElement.dataset.conditions || "[]"));
-  return condition ? h("span", { class: "conditional" }, command(text), h("span", { class: "quiet" }, condition)) : command(text);
+/** @typedef {import("./types.d.ts").Step} Step */
+
+/** The steps that the server suggests. An older one sends only `next`. @param {{next: string[], steps?: Step[]} | null | undefined} advice */
+export function suggestions(advice) {
+  return (advice?.steps ?? advice?.next.map((action) => ({ action })) ?? []).map(suggestion);
 }
 
-/** In a pattern, `*` stands for one word and `..` for all the rest. @param {string} text @param {[string, string][]} conditions */
-export function conditionOf(text, conditions) {
-  const words = text.split(" ");
-  const matches = (/** @type {string[]} */ wanted) =>
-    wanted.every((word, at) => word === "*" || word === ".." || word === words[at]) && (wanted.includes("..") || wanted.length === words.length);
-  return conditions.find(([pattern]) => matches(pattern.split(" ")))?.[1];
+/** @param {Step} step */
+function suggestion({ action, only_if, irreversible }) {
+  const caution = `only if ${only_if}${irreversible ? ", as this cannot be undone" : ""}`;
+  return only_if ? h("span", { class: "conditional" }, command(action), h("span", { class: "quiet" }, caution)) : command(action);
 }
 
 /**

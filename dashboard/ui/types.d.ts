@@ -75,6 +75,8 @@ export interface Check {
   since_latest_ms?: number | null;
   /** Start of the problem, in ms since 1970. Null if this member does not know it. */
   since_ms: number | null;
+  /** The same steps, each with its purpose or condition. Missing if an older version responds. */
+  steps: Step[];
   /** The stores that have or cause the problem. */
   stores?: number[];
   /** Some of the affected objects, at most 50. */
@@ -544,6 +546,18 @@ export interface Stats {
   from: string;
 }
 
+/** A command to run, or an action in words. */
+export interface Step {
+  /** The command or the action, as in `next`. */
+  action: string;
+  /** True if the step cannot be undone. */
+  irreversible: boolean;
+  /** What a person must confirm first, because PD cannot know it, such as `its data is lost for good`. */
+  only_if: string | null;
+  /** What a command is for. An action in words explains itself. */
+  purpose: string | null;
+}
+
 /** The Regions with a replica on one store, and their state if that store were lost now. A replica counts as healthy if it votes, is not lost, and is not so far behind that it needs a snapshot. If the store is already silent, this is the state if it never comes back. */
 export interface StoreLoss {
   /** Time of the data, in ms since 1970. */
@@ -765,6 +779,8 @@ export interface Why {
   next: string[];
   operator: WhyOperator | null;
   region: WhyRegion | null;
+  /** The same steps, each with its purpose or condition. Missing if an older version responds. */
+  steps: Step[];
   store: WhyStore | null;
   /** The Region or store that was asked about. */
   subject: Subject;
@@ -893,6 +909,8 @@ export interface WhyTable {
   parts: TablePart[];
   /** At most 20 of the rules that apply to it. The state of a rule is that of its whole key range. */
   rules: RuleList;
+  /** The same steps, each with its purpose or condition. Missing if an older version responds. */
+  steps: Step[];
   /** The stores that have replicas of it, the busiest first. */
   stores: TableStore[];
   /** Its size in one sentence. */

@@ -57,7 +57,7 @@ pub struct Typed {
 /// Parses the words after the program's name. An error comes with the path of the command that does not
 /// accept them.
 pub fn parse(root: &Command, words: &[String]) -> Result<Typed, (Vec<&'static str>, Failure)> {
-    let (path, rest) = find_command(root, api::without_purpose(words));
+    let (path, rest) = find_command(root, api::without_comment(words));
     match arguments(root, &path, &rest) {
         Ok(mut args) => Ok(Typed { path, help: args.flags.remove("help").is_some(), args }),
         Err(failure) => Err((path, failure)),

@@ -56,7 +56,7 @@ pub fn lines(why: &Why, now_ms: u64) -> Vec<String> {
             why.events.iter().map(|event| format!("  {}  {}", units::moment(event.at_ms), event.text)),
         );
     }
-    lines.extend(why.next.iter().map(|step| api::next_line(step)));
+    lines.extend(api::Step::of_response(&why.steps, &why.next).iter().map(ToString::to_string));
     lines.iter().map(|line| units::plain(line)).collect()
 }
 
@@ -180,6 +180,7 @@ mod tests {
             lines: Vec::new(),
             kept: Vec::new(),
             events: Vec::new(),
+            steps: Vec::new(),
             next: Vec::new(),
             region: None,
             store: None,
@@ -252,7 +253,7 @@ mod tests {
         let why = Why {
             lines: vec![reason("store 2 is full")],
             kept: vec![Reason { at_ms: Some(5_000), times: Some(3), ..reason("store 3: limit used up") }],
-            next: vec!["pd-ctl why store 2".into()],
+            steps: vec![api::Step::why_store(2)],
             region: Some(region),
             operator: Some(operator),
             ..why(Subject::Region(7), "one replica is missing")

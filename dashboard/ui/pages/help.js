@@ -3,7 +3,7 @@
 import { h, signal } from "../lib/dom.js";
 import { opening } from "../lib/format.js";
 import { health } from "../live.js";
-import { empty, groupBy, helpLink, kind, panel, skeleton, state, suggestion, trouble, withTools } from "../parts.js";
+import { empty, groupBy, helpLink, kind, panel, skeleton, state, suggestions, trouble, withTools } from "../parts.js";
 
 /** @typedef {import("../lib/router.js").Place} Place */
 /** @typedef {{code: string, severity: string, meaning: string, threshold: string, remedy: string}} Entry */
@@ -52,7 +52,7 @@ function explanation(all, code) {
   /** @param {string} heading @param {string} markdown */
   const section = (heading, markdown) => (markdown ? [h("h3", null, heading), h("p", null, pieces(markdown).map(node))] : []);
   const checks = () => health.value?.checks.filter((it) => it.code === code) ?? [];
-  const lines = () => checks().flatMap((it) => [h("p", { class: opening(it.summary) }, it.summary), h("div", { class: "next" }, it.next.map(suggestion))]);
+  const lines = () => checks().flatMap((it) => [h("p", { class: opening(it.summary) }, it.summary), h("div", { class: "next" }, suggestions(it))]);
 
   const box = panel("Health check", section("What it means", entry.meaning), section("When PD reports it", entry.threshold), section("What to do", entry.remedy));
   return [withTools(box, state(() => kind(entry), () => kind(entry))), h("div", { hidden: () => !checks().length }, panel("In this cluster", lines)), back];

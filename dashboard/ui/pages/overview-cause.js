@@ -3,7 +3,7 @@
 import { each, h } from "../lib/dom.js";
 import { bytes, clock, count, span } from "../lib/format.js";
 import { now } from "../live.js";
-import { command, groupBy, headline, helpLink, kind, mark, since, subjectPlace, subjects, subjectText, suggestion, until } from "../parts.js";
+import { command, groupBy, headline, helpLink, kind, mark, since, subjectPlace, subjects, subjectText, suggestions, until } from "../parts.js";
 
 /** @typedef {import("../types.d.ts").Check} Check */
 /** @typedef {{row: string, checks: Check[]}} Cause has the worst check first */
@@ -60,7 +60,7 @@ export function cause(item) {
       " ",
       () => helpLink(worst().code, "What to do"),
     ),
-    h("div", { class: "next" }, () => (item.value.checks.find((it) => it.next.length)?.next ?? []).map(suggestion)),
+    h("div", { class: "next" }, () => suggestions(item.value.checks.find((it) => it.next.length))),
     h("p", { class: "outlook", hidden: () => !outlook() }, outlook),
     h(
       "details",

@@ -2,7 +2,7 @@
 
 import { each, effect, h, signal } from "../lib/dom.js";
 import { amount, bytes, count } from "../lib/format.js";
-import { ago, fact, panel, rowsTable, showMore, state, storeLink, subjectPlace, suggestion, withTools } from "../parts.js";
+import { ago, fact, panel, rowsTable, showMore, state, storeLink, subjectPlace, suggestions, withTools } from "../parts.js";
 import { pending, polled } from "../polled.js";
 import { keyPlace, notFound, tableQuery } from "./keys-find.js";
 import { LOAD_HEADS, loadCells, numberCell, totalCells } from "./table-totals.js";
@@ -52,7 +52,7 @@ function overview({ value: why }) {
       fact("Keys", count(why.table.totals.keys)),
     ),
     h("ul", { class: "plain" }, ...why.lines.map(sentence)),
-    h("div", { class: "next" }, ...why.next.map(suggestion)),
+    h("div", { class: "next" }, ...suggestions(why)),
   ];
 }
 

@@ -2,7 +2,7 @@
 
 import { each, h } from "../lib/dom.js";
 import { amount, count, opening, some } from "../lib/format.js";
-import { ago, empty, mark, naming, panel, since, subjectText, suggestion, withTools } from "../parts.js";
+import { ago, empty, mark, naming, panel, since, subjectText, suggestions, withTools } from "../parts.js";
 import { pending, polled } from "../polled.js";
 
 /** @typedef {import("../types.d.ts").Why} Why */
@@ -57,7 +57,7 @@ export function whyPanel(question, focus) {
       h("summary", null, () => some(response.value?.kept.length, "earlier reason")),
       reasons(() => response.value?.kept ?? []),
     ),
-    h("div", { class: "next" }, () => (response.value?.next ?? []).map(suggestion)),
+    h("div", { class: "next" }, () => suggestions(response.value)),
   );
   return withTools(box, h("span", { class: "quiet" }, () => (response.value ? ["asked ", ago(() => response.value?.as_of_ms)] : "")));
 }

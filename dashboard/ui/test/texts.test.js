@@ -4,13 +4,6 @@ import { opening } from "../lib/format.js";
 import { webAddress } from "../lib/router.js";
 import { pieces } from "../pages/help.js";
 import { verdict } from "../pages/why.js";
-import { conditionOf } from "../parts.js";
-
-test("a suggested command gets the condition of its pattern", () => {
-  const conditions = [["pd-ctl store delete * --lost", "lost"], ["pd-ctl hold ..", "planned"]];
-  const found = ["hold zone=z1 --for 2h", "store delete 4 --lost", "store delete 4", "unhold 4"].map((it) => conditionOf(`pd-ctl ${it}`, conditions));
-  assert.deepEqual(found, ["planned", "lost", undefined, undefined]);
-});
 
 test("only http and https URLs become links", () => {
   for (const text of [undefined, "", "javascript:alert(1)", " data:text/html,a", "//host", "host:12333"]) assert.equal(webAddress(text), null, text);

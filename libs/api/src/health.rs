@@ -149,6 +149,9 @@ pub struct Check {
     pub all_regions: bool,
     /// Suggested next steps: commands, or actions in words.
     pub next: Vec<String>,
+    /// The same steps, each with its purpose or condition. Missing if an older version responds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<crate::Step>,
     /// End of the mute, in ms since 1970.
     pub muted_until_ms: Option<u64>,
 }

@@ -25,6 +25,9 @@ pub struct StopCheck {
     pub batch: Option<Vec<u64>>,
     /// Suggested next commands.
     pub next: Vec<String>,
+    /// The same steps, each with its purpose or condition. Missing if an older version responds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<crate::Step>,
 }
 
 /// Stores that are reserved for a stop. They lose their leaders and get no replicas, and their replicas are

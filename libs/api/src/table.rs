@@ -98,4 +98,7 @@ pub struct WhyTable {
     pub rules: RuleList,
     /// Suggested next commands.
     pub next: Vec<String>,
+    /// The same steps, each with its purpose or condition. Missing if an older version responds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<crate::Step>,
 }

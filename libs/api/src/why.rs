@@ -179,6 +179,9 @@ pub struct Why {
     pub events: Vec<Event>,
     /// Suggested next commands.
     pub next: Vec<String>,
+    /// The same steps, each with its purpose or condition. Missing if an older version responds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<crate::Step>,
     /// The Region, if the request is about one that is known.
     pub region: Option<WhyRegion>,
     /// The store, if the request is about one.

@@ -56,9 +56,5 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     };
     let header = ["REGION", "STORE", "PEAK", "AT", "COVERS"].map(str::to_owned);
     let text = table::lines(header.into(), map.hottest.iter().map(row).collect());
-    Ok(CommandOutput::listing(
-        session.form,
-        text + &api::next_line(&format!("pd-ctl why region {}", first.region)) + "\n",
-        json,
-    ))
+    Ok(CommandOutput::listing(session.form, format!("{text}{}\n", api::Step::why_region(first.region)), json))
 }

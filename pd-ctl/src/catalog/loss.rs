@@ -44,7 +44,7 @@ fn lines(loss: &StoreLoss) -> Vec<String> {
     if !loss.named.is_empty() {
         let named: Vec<String> = loss.named.iter().map(u64::to_string).collect();
         lines.push(format!("among them: region {}", named.join(", ")));
-        lines.push(api::next_line(&format!("pd-ctl why region {}", named[0])));
+        lines.push(api::Step::why_region(&named[0]).to_string());
     }
     lines.iter().map(|line| units::plain(line)).collect()
 }

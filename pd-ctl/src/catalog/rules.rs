@@ -40,7 +40,7 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         list.rows
             .iter()
             .find_map(|rule| rule.region)
-            .map(|region| api::next_line(&format!("pd-ctl why region {region}")) + "\n"),
+            .map(|region| format!("{}\n", api::Step::why_region(region))),
     );
     Ok(CommandOutput::listing(session.form, text, json))
 }

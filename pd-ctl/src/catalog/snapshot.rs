@@ -120,7 +120,10 @@ async fn dump(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     // Half a dump would block the next attempt.
     written.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
     let directory = directory.display();
-    let next = api::next_line(&format!("make simulate CASE=live ARGS=\"--cluster {directory}\""));
+    let next = api::Step::command(
+        format!("make simulate CASE=live ARGS=\"--cluster {directory}\""),
+        "run the planner on this copy",
+    );
     Ok(CommandOutput::words(format!("{directory}: dumped\n{next}\n")))
 }
 

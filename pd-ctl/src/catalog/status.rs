@@ -207,7 +207,7 @@ mod tests {
             outlook: Some("PD is replacing the replicas".into()),
             summary: "4000 regions lack a replica because store 4 is down".into(),
             cause: Some(CheckCause { code: Code::StoreDown, subject: Some(Subject::Store(4)) }),
-            next: vec!["pd-ctl why store 4".into()],
+            steps: vec![api::Step::why_store(4)],
             ..Check::default()
         };
         let heard = Some(ReportProgress { regions_permille: 995, stores: 3, stores_expected: 4 });
@@ -265,7 +265,7 @@ degraded  REGION_SHORT  4,000  20 s  STORE_DOWN store 4  pd-ctl why store 4  400
             code: Code::RegionShort,
             headline: format!("Cause {cause}"),
             summary: "x".repeat(length),
-            next: (0..length / 20).map(|step| format!("pd-ctl why store {step}")).collect(),
+            steps: (0..length / 20).map(api::Step::why_store).collect(),
             ..Check::default()
         };
         let mute = Mute { code: Code::StoreDown, subject: None, until_ms: 0, since_ms: 0, by: "bob".into() };

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::pin::pin;
 use std::time::Duration;
 
-use api::{Hold, HoldList, StopCheck};
+use api::{Hold, HoldList, Step, StopCheck};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -100,7 +100,7 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         }
         None => (check.ok, verdict(&check)),
     };
-    lines.extend(check.next.iter().map(|step| api::next_line(step)));
+    lines.extend(Step::of_response(&check.steps, &check.next).iter().map(Step::to_string));
     let response =
         CommandOutput::with_json(lines.iter().map(|line| units::plain(line) + "\n").collect(), json);
     Ok(CommandOutput { code: if is_safe { 0 } else { FAILED }, ..response })
@@ -130,16 +130,16 @@ async fn release(session: Session, args: Args) -> Result<CommandOutput, Failure>
 }
 
 /// The selector as PD records it, and the command that ends its hold.
-fn selector_and_unhold(args: &Args) -> Result<(String, String), Failure> {
+fn selector_and_unhold(args: &Args) -> Result<(String, Step), Failure> {
     let typed: String = selector(args)?.split_whitespace().collect();
     let unhold = match args.flag("by") {
         Some(by) if by.chars().all(|c| c.is_alphanumeric() || "-_.@".contains(c)) => {
-            format!("unhold {typed} --by {by}")
+            format!("{typed} --by {by}")
         }
-        Some(by) => format!("unhold {typed} --by '{}'", by.replace('\'', r"'\''")),
-        None => format!("unhold {typed}"),
+        Some(by) => format!("{typed} --by '{}'", by.replace('\'', r"'\''")),
+        None => typed.clone(),
     };
-    Ok((typed, unhold))
+    Ok((typed, Step::unhold(unhold)))
 }
 
 /// The note comes in advance, because a signal handler would stay installed for the later commands of this
@@ -151,7 +151,7 @@ async fn reserve_with_note(session: Session, args: Args) -> Result<CommandOutput
         return result;
     }
     let note =
-        format!("do not stop the stores yet. If you interrupt this, end the hold with: pd-ctl {unhold}");
+        format!("do not stop the stores yet. If you interrupt this, end the hold with: {}", unhold.action);
     // If standard error is closed, the note cannot be shown anywhere.
     let _ = writeln!(std::io::stderr(), "note: {}", units::plain(&note));
     reserved.await
@@ -182,7 +182,7 @@ async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Com
             return failure.after(NO_HOLD);
         }
         failure.advise(format!(
-            "do not stop the stores, although they may be on hold now. Repeat the command, or end the hold with: pd-ctl {unhold}"
+            "do not stop the stores, although they may be on hold now. Repeat the command, or end the hold with: {}", unhold.action
         ))
     })?;
     let own =
@@ -212,7 +212,7 @@ async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Com
     if !is_renewal && !check.as_ref().is_ok_and(|check| check.ok) {
         let ended = end_hold(&session, &ids(&hold.stores), ("by", &by)).await;
         ended.map_err(|failure| {
-            failure.advise(format!("the stores must not stop, but may still be on hold: pd-ctl {unhold}"))
+            failure.advise(format!("the stores must not stop, but may still be on hold: {}", unhold.action))
         })?;
         let check = check.map_err(|failure| failure.after(NO_HOLD))?;
         let reasons: Vec<String> =
@@ -236,12 +236,9 @@ async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Com
             units::count(leaders, "leader")
         ),
     };
-    let (next, code) = if check.ok { (unhold, 0) } else { (format!("ok-to-stop {typed}"), FAILED) };
+    let (next, code) = if check.ok { (unhold, 0) } else { (Step::ok_to_stop(typed), FAILED) };
     let reasons = check.reasons.iter().map(|reason| format!("  {reason}"));
-    let lines = [hold_line(&hold), state]
-        .into_iter()
-        .chain(reasons)
-        .chain([api::next_line(&format!("pd-ctl {next}"))]);
+    let lines = [hold_line(&hold), state].into_iter().chain(reasons).chain([next.to_string()]);
     Ok(CommandOutput {
         code,
         ..CommandOutput::with_json(lines.map(|line| units::plain(&line) + "\n").collect(), json)

@@ -98,7 +98,7 @@ fn a_command_without_its_group_is_found() {
 #[test]
 fn a_suggested_command_can_be_pasted_with_its_purpose() {
     for command in ["store", "why store zone=z1", "store delete 4 --lost"] {
-        let line = api::next_line(&format!("pd-ctl {command}"));
+        let line = api::Step::command(format!("pd-ctl {command}"), "show the state").to_string();
         assert!(line.contains('#'), "{line}");
         assert_eq!(described(line.strip_prefix("next: pd-ctl ").unwrap()), described(command));
     }

@@ -217,7 +217,10 @@ fn text(path: &Path, cluster: &ClusterFacts, missing: &BTreeMap<u64, u64>, now_m
 fn ending(path: &Path, notes: &[String]) -> String {
     let lost: String = LOST.iter().map(|lost| format!("  {lost}\n")).collect();
     let notes: String = notes.iter().map(|note| format!("note: {note}\n")).collect();
-    let next = api::next_line(&format!("pd-ctl snapshot restore {} --data-dir DIR", path.display()));
+    let next = api::Step::command(
+        format!("pd-ctl snapshot restore {} --data-dir DIR", path.display()),
+        "prepare the first member of the new group",
+    );
     format!("\nlost:\n{lost}\n{notes}{next}\n")
 }
 

@@ -1,6 +1,6 @@
 //! The lines for the checks of one cause: its headline, what to do, what PD will do, and the details.
 
-use api::{Check, Code};
+use api::{Check, Code, Step};
 
 use crate::units;
 
@@ -44,7 +44,11 @@ fn examples<'a>(checks: &[&'a Check]) -> Vec<&'a Check> {
 
 fn lines(checks: &[&Check], (next_max, chars_max): (usize, usize), now_ms: u64) -> String {
     let mut lines: Vec<String> = Vec::new();
-    for next in checks.iter().flat_map(|check| &check.next).map(|step| api::next_line(step)) {
+    for next in checks
+        .iter()
+        .flat_map(|check| Step::of_response(&check.steps, &check.next))
+        .map(|step| step.to_string())
+    {
         if lines.len() < next_max && !lines.contains(&next) {
             lines.push(next);
         }

@@ -96,7 +96,11 @@ fn of_table(why: &WhyTable) -> String {
     };
     let header = ["RULE", "COVERS", "REQUIRES", "STATE"].map(str::to_owned);
     text += &format!("\n{}", table::lines(header.into(), why.rules.rows.iter().map(rule).collect()));
-    text.extend(why.next.iter().map(|step| units::plain(&api::next_line(step)) + "\n"));
+    text.extend(
+        api::Step::of_response(&why.steps, &why.next)
+            .iter()
+            .map(|step| units::plain(&step.to_string()) + "\n"),
+    );
     text
 }
 

@@ -1,6 +1,6 @@
 //! Checks whether stores may stop, and puts the result into words.
 
-use api::StopCheck;
+use api::{Step, StopCheck};
 use input::number_text::count;
 use scheduler::{Absence, EndangeredRegion, Purpose, Serving, StopVerdict, StoreId};
 
@@ -84,13 +84,21 @@ fn without_pd_quorum(check: StopCheck, lost: &LostQuorum, is_place: bool) -> Sto
         let reasons = [reasons, check.reasons.clone()].concat();
         return if check.ok { StopCheck { summary, reasons, ..check } } else { check };
     }
-    let next = match lost.is_permanent {
-        _ if check.batch.as_ref().is_some_and(|batch| !batch.is_empty()) => check.next,
-        true => vec![format!("pd-ctl ok-to-stop {}", of_ids(&check.stores))],
-        false => vec!["pd-ctl status".to_owned()],
+    let steps = match lost.is_permanent {
+        _ if check.batch.as_ref().is_some_and(|batch| !batch.is_empty()) => check.steps,
+        true => vec![Step::ok_to_stop(of_ids(&check.stores))],
+        false => vec![show_status()],
     };
     let summary = format!("{named} must not stop: PD would have no quorum without the hosts");
-    StopCheck { ok: false, awaits_dr_state: false, summary, reasons, next, ..check }
+    StopCheck {
+        ok: false,
+        awaits_dr_state: false,
+        summary,
+        reasons,
+        next: Step::actions(&steps),
+        steps,
+        ..check
+    }
 }
 
 fn describe(verdict: &StopVerdict, stores: &[u64], has_batch: bool) -> StopCheck {
@@ -109,11 +117,11 @@ fn describe(verdict: &StopVerdict, stores: &[u64], has_batch: bool) -> StopCheck
     } else {
         format!("{named} may stop: every region keeps its quorum")
     };
-    let next = match verdict.named.first() {
-        _ if !batch.is_empty() => vec![format!("pd-ctl hold {} --for 1h", of_ids(&batch))],
-        _ if awaits_dr_state => vec![format!("pd-ctl hold {} --for 1h", of_ids(stores))],
-        Some(region) => vec![format!("pd-ctl why region {}", region.id)],
-        None if verdict.unknown > 0 => vec!["pd-ctl status".to_owned()],
+    let steps = match verdict.named.first() {
+        _ if !batch.is_empty() => vec![Step::hold(format!("{} --for 1h", of_ids(&batch)))],
+        _ if awaits_dr_state => vec![Step::hold(format!("{} --for 1h", of_ids(stores)))],
+        Some(region) => vec![Step::why_region(region.id)],
+        None if verdict.unknown > 0 => vec![show_status()],
         None => Vec::new(),
     };
     let warning = (verdict.only_learners > 0).then(|| {
@@ -130,8 +138,13 @@ fn describe(verdict: &StopVerdict, stores: &[u64], has_batch: bool) -> StopCheck
         endangered: verdict.endangered.values().sum(),
         reasons: verdict.named.iter().take(REASONS_MAX).map(reason).chain(warning).collect(),
         batch: has_batch.then_some(batch),
-        next,
+        next: Step::actions(&steps),
+        steps,
     }
+}
+
+fn show_status() -> Step {
+    Step::command("pd-ctl status", "show all problems")
 }
 
 fn reason(EndangeredRegion { id: region, loses, absent }: &EndangeredRegion) -> String {

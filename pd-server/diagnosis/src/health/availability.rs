@@ -1,12 +1,13 @@
 //! The checks for what keeps clients from a healthy leader: repeated pauses, a partial network, and DNS.
 
-use api::{Check, Code};
+use api::{Check, Code, Step};
 use input::number_text::{count, duration};
 use pd_member::availability::{millis, seconds};
 
 use super::constructors::{of_members, single};
 use super::parts::MemberPart;
 use super::pauses::{Pauses, WINDOW_MS};
+use super::steps;
 
 /// One or two failovers are no pattern.
 const PAUSES_MIN: usize = 3;
@@ -24,7 +25,11 @@ pub(super) fn paused(member: &MemberPart) -> Option<Check> {
         duration(age_ms),
         seconds(recent.iter().map(|(_, length_ms)| length_ms).sum())
     );
-    let check = single(Code::TimestampsPaused, summary, "pd-ctl events");
+    let check = single(
+        Code::TimestampsPaused,
+        summary,
+        Step::command("pd-ctl events", "show what happened, and why"),
+    );
     Some(Check { count: recent.len() as u64, since_ms: Some(since_ms), oldest_ms: Some(age_ms), ..check })
 }
 
@@ -36,7 +41,12 @@ pub(super) fn cut_off(member: &MemberPart) -> Option<Check> {
         count(cut_off.hosts.len() as u64, "host"),
         cut_off.follower
     );
-    of_members(Code::LeaderCutOff, summary, [name], format!("check the network between {example} and {name}"))
+    of_members(
+        Code::LeaderCutOff,
+        summary,
+        [name],
+        Step::words(format!("check the network between {example} and {name}")),
+    )
 }
 
 pub(super) fn failed_transfers(member: &MemberPart) -> Option<Check> {
@@ -48,7 +58,7 @@ pub(super) fn failed_transfers(member: &MemberPart) -> Option<Check> {
         duration(millis(failed.pause)),
         failed.reason
     );
-    Some(single(Code::LeaderTransferFailing, summary, "pd-ctl member"))
+    Some(single(Code::LeaderTransferFailing, summary, steps::show_members()))
 }
 
 pub(super) fn dns(member: &MemberPart) -> Option<Check> {
@@ -58,7 +68,12 @@ pub(super) fn dns(member: &MemberPart) -> Option<Check> {
         "DNS has been slow or silent on {name} for {}, so it uses the last known addresses",
         duration(outage_ms)
     );
-    let check = of_members(Code::DnsFailing, summary, [name], format!("check the name servers of {name}"))?;
+    let check = of_members(
+        Code::DnsFailing,
+        summary,
+        [name],
+        Step::words(format!("check the name servers of {name}")),
+    )?;
     Some(Check {
         since_ms: Some(member.as_of_ms.saturating_sub(outage_ms)),
         oldest_ms: Some(outage_ms),

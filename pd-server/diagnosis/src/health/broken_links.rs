@@ -7,6 +7,7 @@ use input::number_text::count;
 use scheduler::{BrokenLink, Partition};
 
 use super::constructors::of_stores;
+use super::steps;
 
 /// TiKV reports a link only by the time that its probes take.
 pub fn describe(link: &BrokenLink) -> String {
@@ -18,7 +19,7 @@ pub fn checks(partition: &Partition, now_ms: u64) -> Vec<Check> {
     let stores = Vec::from_iter(partition.links.iter().map(|link| link.to.0).collect::<BTreeSet<_>>());
     let check = |code, summary| Check {
         headline: "The network between stores is broken".to_owned(),
-        next: vec![format!("pd-ctl store {}", oldest.to)],
+        steps: vec![steps::show_store(oldest.to)],
         ..of_stores(code, summary, &stores, now_ms.saturating_sub(oldest.lasted_ms), now_ms)
     };
 

@@ -1,6 +1,6 @@
 //! Helpers with which all checks build their results.
 
-use api::{Check, Code, Subject};
+use api::{Check, Code, Step, Subject};
 
 /// Most subjects that a check names.
 pub(super) const SUBJECTS_MAX: usize = 50;
@@ -23,16 +23,16 @@ pub(super) fn of_members<'a>(
     code: Code,
     summary: String,
     names: impl IntoIterator<Item = &'a String>,
-    next: impl Into<String>,
+    step: Step,
 ) -> Option<Check> {
     let subjects: Vec<Subject> = names.into_iter().cloned().map(Subject::Member).collect();
     let count = subjects.len() as u64;
-    (count > 0).then(|| Check { count, subjects, ..single(code, summary, next) })
+    (count > 0).then(|| Check { count, subjects, ..single(code, summary, step) })
 }
 
 /// A check that counts one problem and suggests one step.
-pub(super) fn single(code: Code, summary: String, next: impl Into<String>) -> Check {
-    Check { count: 1, next: vec![next.into()], ..bare(code, summary) }
+pub(super) fn single(code: Code, summary: String, step: Step) -> Check {
+    Check { count: 1, steps: vec![step], ..bare(code, summary) }
 }
 
 /// A check with only a code, a sentence and the template of its headline.

@@ -1,10 +1,12 @@
 //! The code and the words for each kind of the survey's findings.
 
-use api::Code;
+use api::{Code, Step};
 use input::number_text::{bytes, count, duration, percent};
 use scheduler::{
     Finding, FindingKind, FindingSubject, Outage, Refusal, RegionCause, RegionProblem, StoreProblem,
 };
+
+use super::steps;
 
 /// A sentence names at most this many stores.
 const NAMED_MAX: usize = 4;
@@ -13,7 +15,7 @@ pub struct Description {
     pub code: Code,
     pub summary: String,
     /// The commands that help with this kind of problem, whatever its cause, subjects and reason.
-    pub next: Vec<String>,
+    pub steps: Vec<Step>,
 }
 
 pub fn describe(finding: &Finding) -> Description {
@@ -29,7 +31,7 @@ pub fn describe(finding: &Finding) -> Description {
     let s = if one { "s" } else { "" };
     let disk = if one { "its disk" } else { "the fullest disk" };
 
-    let mut next = Vec::new();
+    let mut own = Vec::new();
     let (code, summary) = match finding.kind {
         FindingKind::Region(RegionProblem::NoQuorum) => {
             (Code::RegionNoQuorum, format!("{regions} {has} lost quorum{because}"))
@@ -49,7 +51,7 @@ pub fn describe(finding: &Finding) -> Description {
         ),
         FindingKind::Holes => {
             // Holes come from Regions whose leaders were on stores that are down.
-            next.push("pd-ctl store".to_owned());
+            own.push(steps::show_stores());
             (
                 Code::KeysUnroutable,
                 format!("{} {is} not covered by any region", count(finding.count, "key range")),
@@ -71,7 +73,7 @@ pub fn describe(finding: &Finding) -> Description {
             (Code::StoreDamaged, format!("{stores} report{s} damaged data in {}", count(replicas, "replica")))
         }
         FindingKind::Full { used_per_mille } => {
-            next.push("pd-ctl -o table store".to_owned());
+            own.push(steps::show_stores());
             let used = percent(used_per_mille);
             let reserve = "TiKV reserves 5 % and at least 5 GiB";
             (
@@ -91,12 +93,12 @@ pub fn describe(finding: &Finding) -> Description {
         }
         FindingKind::RepairBlocked => (Code::RepairBlocked, format!("{regions} cannot be repaired{reason}")),
         FindingKind::TooFewStores { in_service, needed } => {
-            next.push("pd-ctl store".to_owned());
+            own.push(steps::show_stores());
             let summary = if let Some(shortage) = finding.rule_shortage() {
                 shortage.to_string()
             } else {
                 // Only a preview, because fewer replicas would end the alarm at the cost of redundancy.
-                next.extend((in_service > 0).then(|| format!("pd-ctl plan set max-replicas {in_service}")));
+                own.extend((in_service > 0).then(|| steps::preview("max-replicas", in_service)));
                 let stores = count(in_service, "store");
                 format!(
                     "the placement rule requires {needed} replicas, but the cluster has {stores} in service"
@@ -110,7 +112,7 @@ pub fn describe(finding: &Finding) -> Description {
             "scheduling is halted, so nothing is repaired, balanced or split".to_owned(),
         ),
         FindingKind::RepairsPaused { left_ms } => {
-            next.extend(["rule", "replica"].map(|checker| format!("pd-ctl checker resume {checker}")));
+            own.extend(["rule", "replica"].map(steps::resume_checker));
             let paused = format!("the rule or replica checker is paused for another {}", duration(left_ms));
             (Code::SchedulingHalted, format!("{paused}, so no replica is replaced"))
         }
@@ -149,12 +151,12 @@ pub fn describe(finding: &Finding) -> Description {
             format!("{regions} {has} several replicas in one zone, although another zone has room{reason}"),
         ),
         FindingKind::ZonesIgnored => {
-            next.extend(["plan", "config"].map(|verb| format!("pd-ctl {verb} set location-labels zone")));
+            own.extend(steps::previewed_change("location-labels", "zone"));
             let ignored = "because location-labels is empty and PD therefore ignores the zones of the stores";
             (Code::ZonesIgnored, format!("{regions} would lose quorum if one zone failed, {ignored}"))
         }
     };
-    Description { code, summary, next }
+    Description { code, summary, steps: own }
 }
 
 /// The stores for a sentence: by name if there are few, otherwise as a number.

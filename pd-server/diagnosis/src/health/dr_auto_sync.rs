@@ -1,11 +1,12 @@
 //! The checks for two data centres: writes that wait, and writes that only one of them has.
 
-use api::{Check, Code};
+use api::{Check, Code, Step};
 use input::number_text::{count, duration};
 use pd_cluster::{DrStatus, store_names};
 use scheduler::{DrState, NamedRegions};
 
 use super::constructors::single;
+use super::steps;
 
 /// A summary names at most this many Regions of each kind.
 const NAMED_MAX: usize = 5;
@@ -49,7 +50,7 @@ fn blocked(status: &DrStatus, now_ms: u64) -> Option<Check> {
         since_ms: Some(now_ms.saturating_sub(census.waited_ms)),
         oldest_ms: Some(census.waited_ms),
         outlook: Some(outlook),
-        ..single(Code::DrWritesBlocked, summary, "pd-ctl store")
+        ..single(Code::DrWritesBlocked, summary, steps::show_stores())
     })
 }
 
@@ -58,9 +59,9 @@ fn out_of_sync(status: &DrStatus) -> Option<Check> {
         one_sided(&status.census.outside_dr, "has no voter in DR", "have no voter in DR"),
         one_sided(&status.census.only_in_dr, "has voters only in DR", "have voters only in DR"),
     ];
-    let one_sided = one_sided.into_iter().flatten().map(|it| (it, "pd-ctl config placement-rules show"));
+    let one_sided = one_sided.into_iter().flatten().map(|it| (it, steps::show_rules()));
     let (reasons, next): (Vec<_>, Vec<_>) = lag(status).into_iter().chain(one_sided).unzip();
-    Some(single(Code::DrOutOfSync, reasons.join("; "), *next.first()?))
+    Some(single(Code::DrOutOfSync, reasons.join("; "), next.into_iter().next()?))
 }
 
 fn one_sided(regions: &NamedRegions, singular: &str, plural: &str) -> Option<String> {
@@ -74,23 +75,23 @@ fn one_sided(regions: &NamedRegions, singular: &str, plural: &str) -> Option<Str
 }
 
 /// Why the Regions with voters in both data centres are not protected, and the command that shows more.
-fn lag(status: &DrStatus) -> Option<(String, &'static str)> {
+fn lag(status: &DrStatus) -> Option<(String, Step)> {
     let census = &status.census;
     Some(match status.state {
         DrState::Sync if status.has_one_name => (
             "primary and dr name the same data centre; to finish a swap, set the other one too".to_owned(),
-            "pd-ctl config show replication-mode",
+            Step::command("pd-ctl config show replication-mode", "show these settings"),
         ),
         DrState::Sync if status.is_partial => (
             "writes need both data centres again, but not all regions have confirmed that yet".to_owned(),
-            "pd-ctl store",
+            steps::show_stores(),
         ),
         DrState::Sync => return None,
         DrState::AsyncWait if status.is_partial => {
-            ("DR is lost, and may not have caught up before".to_owned(), "pd-ctl store")
+            ("DR is lost, and may not have caught up before".to_owned(), steps::show_stores())
         }
         DrState::AsyncWait => {
-            ("DR is lost, but has all acknowledged writes so far".to_owned(), "pd-ctl store")
+            ("DR is lost, but has all acknowledged writes so far".to_owned(), steps::show_stores())
         }
         DrState::Async => {
             let until = match census.unproven {
@@ -100,11 +101,11 @@ fn lag(status: &DrStatus) -> Option<(String, &'static str)> {
             };
             let frozen =
                 if status.available_stores.is_empty() { "" } else { "; no DR store receives data meanwhile" };
-            (format!("new writes may be in only one data centre until {until}{frozen}"), "pd-ctl store")
+            (format!("new writes may be in only one data centre until {until}{frozen}"), steps::show_stores())
         }
         DrState::SyncRecover => {
             let (done, all) = (status.recovered_regions, count(status.all_regions as u64, "region"));
-            (format!("the data centres are synchronizing: {done} of {all} are done"), "pd-ctl store")
+            (format!("the data centres are synchronizing: {done} of {all} are done"), steps::show_stores())
         }
     })
 }

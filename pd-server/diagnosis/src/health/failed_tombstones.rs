@@ -3,7 +3,7 @@
 //!
 //! The planner has finished with these stores. Only the write fails, and it is repeated until it succeeds.
 
-use api::{Check, Code, Reason, Subject};
+use api::{Check, Code, Reason, Step, Subject};
 use input::number_text::{count, duration};
 use pd_cluster::StoreRecord;
 
@@ -74,8 +74,8 @@ pub fn check(without_tombstone: &[FailedTombstone], now_ms: u64) -> Option<Check
         first.reported()
     );
     let stores: Vec<u64> = without_tombstone.iter().map(|one| one.store).collect();
-    let next = vec![format!("pd-ctl why store {}", first.store)];
-    Some(Check { next, ..of_stores(Code::DrainBlocked, summary, &stores, first.since_ms, now_ms) })
+    let steps = vec![Step::why_store(first.store)];
+    Some(Check { steps, ..of_stores(Code::DrainBlocked, summary, &stores, first.since_ms, now_ms) })
 }
 
 #[cfg(test)]
@@ -101,7 +101,7 @@ mod tests {
             (reported, Code::DrainBlocked, Severity::Blocked)
         );
         assert_eq!((one.count, one.since_ms, one.oldest_ms, one.more), (1, Some(940_000), Some(60_000), 0));
-        assert_eq!(one.next, ["pd-ctl why store 5"]);
+        assert_eq!(one.steps, [Step::why_store(5)]);
         let many: Vec<_> = (1..=60).map(|store| without_tombstone(store, 2_000 - store)).collect();
         let many = check(&many, 10_000).unwrap();
         assert!(

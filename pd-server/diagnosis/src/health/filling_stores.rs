@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::{Check, Code};
+use api::{Check, Code, Step};
 use input::number_text::{count, duration};
 use pd_cluster::{Cluster, StoreRecord};
 use scheduler::is_compute_label;
@@ -41,9 +41,12 @@ pub fn check(filling: &[(u64, u64)]) -> Option<Check> {
             .then(|| format!(", and {} within 6 h", count(others.len() as u64, "other disk"))),
     );
     let stores: Vec<u64> = filling.iter().map(|(store, _)| *store).collect();
-    let next = vec!["pd-ctl heat".to_owned(), "pd-ctl plan join".to_owned()];
+    let steps = vec![
+        Step::command("pd-ctl heat", "find the tables with the most load"),
+        Step::command("pd-ctl plan join", "preview the effect of new stores"),
+    ];
     Some(Check {
-        next,
+        steps,
         since_ms: None,
         oldest_ms: None,
         ..of_stores(Code::StoreFilling, summary, &stores, 0, 0)

@@ -1,14 +1,15 @@
 //! Turns the survey's findings into checks. To the description of each kind, this adds what all kinds share:
 //! times, the cause, and the commands that follow from cause, subjects and reason.
 
-use api::{Check, CheckCause, Code, Subject};
+use api::{Check, CheckCause, Code, Step, Subject};
 use scheduler::{Finding, FindingKind, FindingSubject, Outage, RECORD_MS_MAX, RegionCause, StoreProblem};
 
 use super::causes;
 use super::constructors::{SUBJECTS_MAX, bare};
 use super::describe::{Description, describe};
 use super::parts::ClusterPart;
-use super::reason::{RESUME_SCHEDULING, during_recovery, remedies};
+use super::reason::{during_recovery, remedies};
+use super::steps;
 
 /// PD does not know whether a user or a restore has halted scheduling, so it always gives this advice.
 const BEFORE_RESUMING: &str =
@@ -21,13 +22,15 @@ pub fn checks(part: &ClusterPart) -> impl Iterator<Item = Check> + '_ {
 }
 
 fn check(finding: &Finding, part: &ClusterPart) -> Check {
-    let Description { code, summary, next } = describe(finding);
-    let next = next_commands(finding, next);
-    let (summary, next) = match part.is_recovering {
-        true if finding.kind == FindingKind::Halted => (HALTED_BY_RECOVERY.to_owned(), during_recovery(next)),
-        true => (summary, during_recovery(next)),
-        false if is_halted(finding) => (summary + BEFORE_RESUMING, next),
-        false => (summary, next),
+    let Description { code, summary, steps } = describe(finding);
+    let steps = all_steps(finding, steps);
+    let (summary, steps) = match part.is_recovering {
+        true if finding.kind == FindingKind::Halted => {
+            (HALTED_BY_RECOVERY.to_owned(), during_recovery(steps))
+        }
+        true => (summary, during_recovery(steps)),
+        false if is_halted(finding) => (summary + BEFORE_RESUMING, steps),
+        false => (summary, steps),
     };
     let since_ms = finding.since.map(|since| part.wall_ms(since));
     let subjects = || finding.subjects.iter().take(SUBJECTS_MAX);
@@ -46,7 +49,7 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
         cause: cause(finding),
         subjects: subjects().map(subject).collect(),
         more: if listed == 0 { 0 } else { finding.count.saturating_sub(listed) },
-        next,
+        steps,
         ..usual
     }
 }
@@ -102,43 +105,38 @@ fn subject(subject: &FindingSubject) -> Subject {
     }
 }
 
-/// The commands that investigate the cause and the first subject, followed by those that fix the problem.
-fn next_commands(finding: &Finding, own: Vec<String>) -> Vec<String> {
-    let why_store = |store| format!("pd-ctl why store {store}");
+/// The commands that investigate the cause and the first subject, followed by the steps that fix the problem.
+fn all_steps(finding: &Finding, own: Vec<Step>) -> Vec<Step> {
+    let also = finding.also.first().map(Step::why_store);
     if let Some(selector) = finding.outage.as_ref().and_then(Outage::selector) {
-        let mut commands = vec![format!("pd-ctl why store {selector}")];
-        commands.extend(finding.also.first().copied().map(why_store));
-        return commands;
+        return [Step::why_store(selector)].into_iter().chain(also).collect();
     }
-    let mut commands = Vec::new();
-    commands.extend(match finding.cause {
+    let mut all = Vec::from_iter(match finding.cause {
         // `why` cannot explain a store that PD does not know.
-        Some(RegionCause::Store(_, StoreProblem::Unregistered)) => Some("pd-ctl store".to_owned()),
-        cause => cause.and_then(RegionCause::store).map(why_store),
+        Some(RegionCause::Store(_, StoreProblem::Unregistered)) => Some(steps::show_stores()),
+        cause => cause.and_then(RegionCause::store).map(Step::why_store),
     });
-    commands.extend(finding.also.first().copied().map(why_store));
-    commands.extend(finding.subjects.first().map(|first| match first {
-        FindingSubject::Region(region) => format!("pd-ctl why region {region}"),
-        FindingSubject::Store(store) => why_store(*store),
-        FindingSubject::Range(..) => "pd-ctl region range-holes".to_owned(),
+    all.extend(also);
+    all.extend(finding.subjects.first().map(|first| match first {
+        FindingSubject::Region(region) => Step::why_region(region),
+        FindingSubject::Store(store) => Step::why_store(store),
+        FindingSubject::Range(..) => {
+            Step::command("pd-ctl -o table region range-holes", "list the keys without a region")
+        }
     }));
     if matches!(finding.cause, Some(RegionCause::TooFewStores | RegionCause::AllStores(_))) {
-        commands.push("pd-ctl store".to_owned());
+        all.push(steps::show_stores());
     }
     if is_halted(finding) {
-        commands.extend(RESUME_SCHEDULING.map(str::to_owned));
+        all.extend(steps::resume_scheduling());
     }
-    commands.extend(own);
+    all.extend(own);
     // `max-replicas` affects neither other rules nor a default rule that was edited.
     if causes::lacks_stores(finding) || finding.rule_shortage().is_some() {
-        commands.push("pd-ctl config placement-rules show".to_owned());
+        all.push(steps::show_rules());
     }
-    for remedy in remedies(finding.reason.as_slice()) {
-        if !commands.contains(&remedy) {
-            commands.push(remedy);
-        }
-    }
-    commands
+    all.extend(remedies(finding.reason.as_slice()));
+    steps::unique(all)
 }
 
 #[cfg(test)]
@@ -168,8 +166,8 @@ mod tests {
             is_recovering,
             ..ClusterPart::default()
         };
-        let check = checks(&part).next();
-        check.unwrap()
+        let check = checks(&part).next().unwrap();
+        Check { next: Step::actions(&check.steps), ..check }
     }
 
     #[test]
@@ -199,7 +197,7 @@ mod tests {
         let reported = "1 region has too few healthy replicas because store 4 is unknown to PD (restart its process, \
                         which then registers it)";
         assert_eq!(check.summary, reported);
-        assert_eq!(check.next, ["pd-ctl store", "pd-ctl why region 7"]);
+        assert_eq!(check.next, ["pd-ctl -o table store", "pd-ctl why region 7"]);
     }
 
     #[test]
@@ -228,7 +226,7 @@ mod tests {
         let reported = "72 regions have lost quorum because none of the 4 stores is connected";
         assert_eq!(check.summary, reported);
         assert_eq!(check.cause, Some(CheckCause { code: Code::StoreDisconnected, subject: None }));
-        assert_eq!(check.next, ["pd-ctl why region 7", "pd-ctl store"]);
+        assert_eq!(check.next, ["pd-ctl why region 7", "pd-ctl -o table store"]);
     }
 
     #[test]
@@ -250,7 +248,7 @@ mod tests {
             "{}",
             check.summary
         );
-        let next = ["pd-ctl why region 7", "pd-ctl store", "pd-ctl config placement-rules show"];
+        let next = ["pd-ctl why region 7", "pd-ctl -o table store", "pd-ctl rules"];
         assert_eq!(check.next, next);
         let check = short(("pd", "default"), cause, regions);
         assert_eq!(check.cause, blamed("pd/default"));
@@ -351,6 +349,6 @@ mod tests {
     fn holes_come_with_the_command_that_lists_them() {
         let range = FindingSubject::Range(bytes::Bytes::new(), bytes::Bytes::from_static(b"m"));
         let check = checked(Finding { subjects: vec![range], ..finding(FindingKind::Holes) });
-        assert_eq!(check.next, ["pd-ctl region range-holes", "pd-ctl store"]);
+        assert_eq!(check.next, ["pd-ctl -o table region range-holes", "pd-ctl -o table store"]);
     }
 }

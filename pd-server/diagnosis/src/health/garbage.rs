@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use api::{Check, Code};
+use api::{Check, Code, Step};
 use input::number_text::duration;
 use parking_lot::Mutex;
 use pd_kv::keys::Keys;
@@ -14,6 +14,7 @@ use pd_records::tso::LOGICAL_BITS;
 
 use super::WAIT_MAX;
 use super::constructors::{bare, single};
+use super::steps;
 
 /// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and
 /// changefeeds need less, and TiDB keeps 10 min by default.
@@ -27,9 +28,6 @@ const CHEAP: Duration = Duration::from_millis(5);
 /// After a longer read, the pause is this many times its excess, up to [`REST_MAX`].
 const REST: u32 = 100;
 const REST_MAX: Duration = Duration::from_secs(60);
-const GC_VARIABLES: &str = "select * from mysql.tidb where variable_name like 'tikv_gc%'";
-pub const OLDEST_TRANSACTION: &str =
-    "select * from information_schema.cluster_tidb_trx order by start_time limit 1";
 
 /// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
 pub type GcNeed = Result<Blocker, String>;
@@ -89,7 +87,7 @@ pub fn checks(need: Option<&GcNeed>, standing: Option<u64>, now_ms: u64) -> Vec<
             return Vec::from_iter(held);
         }
         cause.headline.clone_from(&stalled.headline);
-        return vec![Check { next: cause.next.clone(), ..stalled }, cause.clone()];
+        return vec![Check { steps: cause.steps.clone(), ..stalled }, cause.clone()];
     }
     [stalled].into_iter().chain(held).collect()
 }
@@ -99,7 +97,7 @@ fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
         Ok(blocker) => held_back(blocker, now_ms),
         Err(error) => {
             let summary = format!("garbage collection has stopped, because a record is broken: {error}");
-            Some(single(Code::GcHeldBack, summary, "pd-ctl gc-state all"))
+            Some(single(Code::GcHeldBack, summary, show_gc_state()))
         }
     }
 }
@@ -111,7 +109,7 @@ pub fn unconfirmed(barrier: &GcBarrier) -> Check {
         "service {} needs the data from {from} on, which may have been collected before the recovery, so PD does not renew its barrier",
         barrier.id
     );
-    single(Code::GcUnconfirmed, summary, GC_VARIABLES)
+    single(Code::GcUnconfirmed, summary, show_gc_variables())
 }
 
 fn stalled(safe_point: u64, now_ms: u64) -> Option<Check> {
@@ -121,7 +119,7 @@ fn stalled(safe_point: u64, now_ms: u64) -> Option<Check> {
     Some(Check {
         since_ms: Some(since_ms),
         oldest_ms: Some(age_ms),
-        ..single(Code::GcStalled, summary, GC_VARIABLES)
+        ..single(Code::GcStalled, summary, show_gc_variables())
     })
 }
 
@@ -131,14 +129,11 @@ fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {
     if age_ms < HELD_MS_MIN {
         return None;
     }
-    let (who, next) = match need {
-        // Only the second command lists global barriers and those of single keyspaces.
-        Blocker::Barrier { barrier, .. } => {
-            (format!("service {}", barrier.id), vec!["pd-ctl service-gc-safepoint", "pd-ctl gc-state all"])
-        }
+    let (who, steps) = match need {
+        Blocker::Barrier { barrier, .. } => (format!("service {}", barrier.id), vec![show_gc_state()]),
         // PD knows neither the session nor the statement.
         Blocker::Transaction { server, .. } => {
-            (format!("a transaction of TiDB server {server}"), vec![OLDEST_TRANSACTION])
+            (format!("a transaction of TiDB server {server}"), vec![steps::oldest_transaction()])
         }
     };
     let summary = format!(
@@ -149,9 +144,18 @@ fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {
         count: 1,
         since_ms: Some(since_ms),
         oldest_ms: Some(age_ms),
-        next: next.into_iter().map(str::to_owned).collect(),
+        steps,
         ..bare(Code::GcHeldBack, summary)
     })
+}
+
+fn show_gc_variables() -> Step {
+    let query = "select * from mysql.tidb where variable_name like 'tikv_gc%'";
+    Step::command(query, "in TiDB: show the state of GC")
+}
+
+fn show_gc_state() -> Step {
+    Step::command("pd-ctl -o table gc-state all", "show what holds GC back")
 }
 
 #[cfg(test)]

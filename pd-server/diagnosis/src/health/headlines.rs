@@ -126,8 +126,9 @@ mod tests {
 
     #[test]
     fn a_member_shares_no_entry_with_a_store_and_its_name_cannot_lengthen_the_headline() {
-        let member =
-            |name: &str| of_members(Code::MemberDiskFull, String::new(), [&name.to_owned()], "").unwrap();
+        let member = |name: &str| {
+            of_members(Code::MemberDiskFull, String::new(), [&name.to_owned()], api::Step::default()).unwrap()
+        };
         let full = ["Store 4 is out of disk space", "PD member pd-1 is out of disk space"];
         assert_eq!(headlines(vec![of_stores(Code::StoreFull, &[4]), member("pd-1")]), full);
         let long = headlines(vec![member(&"é".repeat(200))]).remove(0);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{Check, Code, Hold, Severity};
+use api::{Check, Code, Hold, Severity, Step};
 use input::number_text::duration;
 use pd_cluster::store_names;
 
@@ -81,9 +81,9 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
                 are_down(&stopped),
                 duration(holds.left_ms(first))
             );
-            let next = vec![format!("pd-ctl why store {}", first.selector)];
+            let steps = vec![Step::why_store(&first.selector)];
             checks.push(Check {
-                next,
+                steps,
                 outlook,
                 ..of_stores(Code::StoreMaintenance, summary, &stopped, since_ms, as_of_ms)
             });
@@ -99,10 +99,10 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
         } else {
             format!("'{}'", hold.by.replace('\'', "'\\''"))
         };
-        let next = vec![format!("pd-ctl hold {} --for 1h --by {by}", hold.selector)];
+        let steps = vec![Step::hold(format!("{} --for 1h --by {by}", hold.selector))];
         let outlook = Some("once the hold has expired, PD treats the stop as a failure".to_owned());
         checks.push(Check {
-            next,
+            steps,
             outlook,
             ..of_stores(Code::HoldExpiring, summary, &stores, since_ms, as_of_ms)
         });

@@ -30,6 +30,7 @@ mod rule_list;
 mod schedule_denied;
 mod security;
 mod status;
+mod steps;
 mod switch;
 mod unreached_stores;
 pub mod why;

@@ -1,6 +1,6 @@
 //! The checks of the quota for PD's keys and their history.
 
-use api::{Check, Code};
+use api::{Check, Code, Step};
 use input::number_text::bytes;
 use pd_kv::redaction::user_data;
 use pd_kv::state::Quota;
@@ -29,5 +29,5 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
             bytes(*size)
         )
     }));
-    Some(single(code, summary, "check the program that writes those keys"))
+    Some(single(code, summary, Step::words("check the program that writes those keys")))
 }

@@ -1,16 +1,11 @@
 //! Converts a refusal of the planner to a line: the text, the deciding number with its limit, the subject,
 //! and the commands that help.
 
-use api::{Reason, Subject};
+use api::{Reason, Step, Subject};
 use pd_records::config::catalog;
-use scheduler::{LimitKind, Rate, Refusal, StoreId, StoreLimit};
+use scheduler::{Refusal, StoreLimit};
 
-/// Shows what halted scheduling would move, and then resumes it. PD does not know who halted it. After a
-/// restore, the old configuration can ask for fewer replicas, and PD would remove the others at once.
-pub const RESUME_SCHEDULING: [&str; 2] =
-    ["pd-ctl plan set halt-scheduling false", "pd-ctl config set halt-scheduling false"];
-/// Shows how far the unsafe recovery is.
-const SHOW_RECOVERY: &str = "pd-ctl unsafe remove-failed-stores show";
+use super::steps;
 
 /// A refusal as a line.
 pub fn reason(refusal: &Refusal) -> Reason {
@@ -185,85 +180,79 @@ fn about(refusal: &Refusal) -> Option<Subject> {
     }
 }
 
-/// Commands that remove the reason for a refusal.
-pub fn remedies(refusals: &[Refusal]) -> Vec<String> {
-    let remedy = |refusal: &Refusal| match refusal {
-        Refusal::NoTarget { .. } => Some("pd-ctl store".to_owned()),
-        Refusal::SwitchedOff(item) => Some(format!("pd-ctl config set {item} true")),
-        Refusal::CheckerPaused { checker, .. } => Some(format!("pd-ctl checker resume {checker}")),
-        Refusal::SchedulerPaused { scheduler, .. } => Some(format!("pd-ctl scheduler resume {scheduler}")),
-        Refusal::SchedulerRemoved(scheduler) => Some(format!("pd-ctl scheduler add {scheduler}")),
-        Refusal::LeadersEvicted(store) => {
-            Some(format!("pd-ctl scheduler config evict-leader-scheduler delete-store {store}"))
-        }
-        Refusal::StoreHeld(store) => Some(format!("pd-ctl unhold {store}")),
-        Refusal::LeadersGranted(store) => {
-            Some(format!("pd-ctl scheduler config grant-leader-scheduler delete-store {store}"))
-        }
-        Refusal::LeadersRejected { .. } => Some("pd-ctl config show label-property".to_owned()),
-        Refusal::StoreLimit { store, kind, rate, .. } => Some(usual_rate(*store, *kind, *rate)),
-        Refusal::OperatorLimit { item, limit, .. } => {
-            usual(item, *limit as u64).or(Some("pd-ctl operator show".to_owned()))
-        }
-        Refusal::Snapshots { limit, .. } => usual("max-snapshot-count", *limit),
-        Refusal::PendingPeers { limit, .. } => usual("max-pending-peer-count", *limit),
-        Refusal::TimesOut { region, .. } => Some(format!("pd-ctl operator check {region}")),
-        Refusal::LabelForbids { .. } => Some("pd-ctl config region-label show".to_owned()),
-        Refusal::LacksLabel { store, label } => Some(format!("pd-ctl store label {store} {label}=VALUE")),
-        // The numbers explain the other refusals. No single command helps against them.
-        _ => None,
-    };
-    let mut commands = Vec::new();
-    for refusal in refusals {
-        if matches!(refusal, Refusal::Halted) {
-            commands.extend(RESUME_SCHEDULING.map(str::to_owned));
-        }
-        commands.extend(remedy(refusal));
-    }
-    commands
+/// Steps that remove the reasons for refusals.
+pub fn remedies(refusals: &[Refusal]) -> Vec<Step> {
+    refusals.iter().flat_map(remedy).collect()
 }
 
-/// Adapts commands to a running unsafe recovery. Scheduling is halted until it ends, whatever the
-/// configuration says.
-pub fn during_recovery(mut commands: Vec<String>) -> Vec<String> {
-    let before = commands.len();
-    let is_replaced = |command: &str| command == SHOW_RECOVERY || RESUME_SCHEDULING.contains(&command);
-    commands.retain(|command| !is_replaced(command));
-    if commands.len() < before {
-        commands.push(SHOW_RECOVERY.to_owned());
-    }
-    commands
+fn remedy(refusal: &Refusal) -> Vec<Step> {
+    let command = |line: String, purpose| Step::command(format!("pd-ctl {line}"), purpose);
+    let free = |scheduler, store| {
+        command(
+            format!("scheduler config {scheduler}-leader-scheduler delete-store {store}"),
+            "free the store",
+        )
+        .only_if("no tool still needs it")
+    };
+    vec![match refusal {
+        Refusal::Halted => return steps::resume_scheduling().into(),
+        Refusal::NoTarget { .. } => steps::show_stores(),
+        Refusal::SwitchedOff(item) => steps::restore_default(item, true),
+        Refusal::CheckerPaused { checker, .. } => steps::resume_checker(checker),
+        Refusal::SchedulerPaused { scheduler, .. } => {
+            command(format!("scheduler resume {scheduler}"), "let it schedule again")
+        }
+        Refusal::SchedulerRemoved(scheduler) => {
+            command(format!("scheduler add {scheduler}"), "let it schedule again")
+        }
+        Refusal::LeadersEvicted(store) => free("evict", store),
+        Refusal::LeadersGranted(store) => free("grant", store),
+        Refusal::StoreHeld(store) => Step::unhold(store),
+        Refusal::LeadersRejected { .. } => {
+            command("config show label-property".into(), "show these settings")
+        }
+        Refusal::StoreLimit { store, kind, rate, .. } => match StoreLimit::default().of(*kind) {
+            usual if *rate < usual => {
+                command(format!("store limit {store} {usual} {kind}"), "restore the default speed of moves")
+            }
+            _ => command(format!("-o table store limit {kind}"), "show how fast replicas may move"),
+        },
+        Refusal::OperatorLimit { item, limit, .. } => usual(item, *limit as u64)
+            .unwrap_or_else(|| command("-o table operator show".into(), "list the running operators")),
+        Refusal::Snapshots { limit, .. } => return Vec::from_iter(usual("max-snapshot-count", *limit)),
+        Refusal::PendingPeers { limit, .. } => {
+            return Vec::from_iter(usual("max-pending-peer-count", *limit));
+        }
+        Refusal::TimesOut { region, .. } => Step::why_region(region),
+        Refusal::LabelForbids { .. } => steps::show_label_rules(),
+        Refusal::LacksLabel { store, label } => {
+            command(format!("store label {store} {label}=VALUE"), "tell PD where the store is")
+        }
+        // The numbers explain the other refusals. No single command helps against them.
+        _ => return Vec::new(),
+    }]
+}
+
+/// Adapts steps to a running unsafe recovery. Scheduling is halted until it ends, whatever the configuration
+/// says.
+pub fn during_recovery(all: Vec<Step>) -> Vec<Step> {
+    let resume = steps::resume_scheduling();
+    steps::unique(
+        all.into_iter().map(|step| if resume.contains(&step) { steps::show_recovery() } else { step }),
+    )
 }
 
 /// Resets a scheduling limit to its default, if it is below the default.
-fn usual(item: &str, limit: u64) -> Option<String> {
+fn usual(item: &str, limit: u64) -> Option<Step> {
     let usual = catalog::named(&format!("schedule.{item}"))?.default.as_u64()?;
-    (limit < usual).then(|| format!("pd-ctl config set {item} {usual}"))
-}
-
-/// Resets a store limit to its default if it is below the default. Otherwise shows the limits.
-fn usual_rate(store: StoreId, kind: LimitKind, rate: Rate) -> String {
-    match StoreLimit::default().of(kind) {
-        usual if rate < usual => format!("pd-ctl store limit {store} {usual} {kind}"),
-        _ => format!("pd-ctl store limit {kind}"),
-    }
+    (limit < usual).then(|| steps::restore_default(item, usual))
 }
 
 #[cfg(test)]
 mod tests {
-    use scheduler::{CheckerName, RegionId, SchedulerName};
+    use scheduler::{CheckerName, LimitKind, Rate, RegionId, SchedulerName, StoreId};
 
     use super::*;
-
-    #[test]
-    fn a_recovery_is_shown_once_instead_of_resuming_scheduling() {
-        let adapted = |commands: &[&str]| {
-            during_recovery(commands.iter().map(|command| (*command).to_owned()).collect())
-        };
-        let [plan, resume] = RESUME_SCHEDULING;
-        assert_eq!(adapted(&["a", plan, resume, SHOW_RECOVERY, "b"]), ["a", "b", SHOW_RECOVERY]);
-        assert_eq!(adapted(&["a"]), ["a"]);
-    }
 
     #[test]
     fn refusals_that_a_command_can_lift_name_it() {
@@ -282,17 +271,17 @@ mod tests {
             (Refusal::CheckerPaused { checker: CheckerName::Rule, left_ms: 1 }, "checker resume rule"),
             (Refusal::SwitchedOff("enable-make-up-replica"), "config set enable-make-up-replica true"),
             (Refusal::OperatorLimit { item, running: 0, limit: 0 }, "config set replica-schedule-limit 64"),
-            (Refusal::OperatorLimit { item, running: 64, limit: 64 }, "operator show"),
+            (Refusal::OperatorLimit { item, running: 64, limit: 64 }, "-o table operator show"),
             (Refusal::Snapshots { store, count, limit: 1 }, "config set max-snapshot-count 64"),
             (Refusal::PendingPeers { store, count, limit: 1 }, "config set max-pending-peer-count 64"),
             (limited(1), "store limit 3 15 add-peer"),
-            (limited(15_000), "store limit add-peer"),
+            (limited(15_000), "-o table store limit add-peer"),
         ];
         for (refusal, command) in reported {
-            let commands = remedies(std::slice::from_ref(&refusal));
+            let commands = Step::actions(&remedy(&refusal));
             assert_eq!(commands, [format!("pd-ctl {command}")], "{refusal}");
         }
-        assert_eq!(remedies(&[Refusal::Snapshots { store, count, limit: 64 }]), [""; 0], "as it usually is");
-        assert_eq!(remedies(&[Refusal::NoLeader(RegionId(7))]), [""; 0]);
+        assert_eq!(remedies(&[Refusal::Snapshots { store, count, limit: 64 }]), [], "as it usually is");
+        assert_eq!(remedies(&[Refusal::NoLeader(RegionId(7))]), []);
     }
 }

@@ -6,6 +6,7 @@ use pd_cluster::store_names;
 use pd_records::tso::LOGICAL_BITS;
 
 use super::constructors::of_stores;
+use super::steps;
 
 /// It normally advances every 20 s, but a transaction of TiDB may hold its locks for an hour. In ms.
 const AGE_MS_MIN: u64 = 2 * 3_600_000;
@@ -19,8 +20,8 @@ pub fn check(resolved: &[(u64, u64)], now_ms: u64) -> Option<Check> {
     let (names, age) = (store_names(&stores), duration(now_ms - since_ms));
     let summary =
         format!("the resolved timestamp of {names} is {age} old, so stale reads cannot see newer data there");
-    let next = vec![super::garbage::OLDEST_TRANSACTION.to_owned()];
-    Some(Check { next, ..of_stores(Code::ResolvedTsStalled, summary, &stores, since_ms, now_ms) })
+    let steps = vec![steps::oldest_transaction()];
+    Some(Check { steps, ..of_stores(Code::ResolvedTsStalled, summary, &stores, since_ms, now_ms) })
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use api::{Check, Code};
 use input::number_text::count;
 
 use super::constructors::bare;
+use super::steps;
 
 /// One check for all of these rules. It names the first one.
 pub fn check(rules: &[String]) -> Option<Check> {
@@ -14,8 +15,8 @@ pub fn check(rules: &[String]) -> Option<Check> {
         _ => format!("label rule {first} and {} keep their regions", count(all - 1, "other rule")),
     };
     let summary = format!("{rules} in place, so they are repaired, but neither balanced nor merged");
-    let next = vec!["pd-ctl config region-label show".to_owned()];
-    Some(Check { count: all, next, ..bare(Code::ScheduleDenied, summary) })
+    let steps = vec![steps::show_label_rules()];
+    Some(Check { count: all, steps, ..bare(Code::ScheduleDenied, summary) })
 }
 
 #[cfg(test)]

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use api::{Check, Code};
+use api::{Check, Code, Step};
 
 use super::constructors::of_members;
+use super::steps;
 
 /// How a member protects its connections, as far as people should know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,20 +43,20 @@ pub fn checks(members: &BTreeMap<String, MemberSecurity>) -> Vec<Check> {
     };
     let summary = members.iter().filter_map(problem).collect::<Vec<_>>().join("; ");
     let next = format!("replace the certificate files of {}", broken.join(", "));
-    let files = of_members(Code::MemberCertificate, summary, &broken, next);
+    let files = of_members(Code::MemberCertificate, summary, &broken, Step::words(next));
 
     let (names, accept) = (plain.join(", "), if plain.len() == 1 { "accepts" } else { "accept" });
     let summary =
         format!("{names} {accept} connections without TLS, because security.allow-plain-text is set");
     let next = format!("remove allow-plain-text from the configuration of {names}, and restart");
-    let plain_text = of_members(Code::PlainTextAllowed, summary, &plain, next);
+    let plain_text = of_members(Code::PlainTextAllowed, summary, &plain, Step::words(next));
 
     let names = open.join(", ");
     let summary =
         format!("anyone who can connect to {names} has full access, because no roles are configured");
     let next = format!("assign roles to certificates in security.roles of {names}, and restart");
-    let open_access = of_members(Code::OpenAccess, summary, &open, next).map(|mut check| {
-        check.next.push(format!("pd-ctl mute {} --for 365d", Code::OpenAccess));
+    let open_access = of_members(Code::OpenAccess, summary, &open, Step::words(next)).map(|mut check| {
+        check.steps.push(steps::mute(Code::OpenAccess, "365d", "the network is private"));
         check
     });
 

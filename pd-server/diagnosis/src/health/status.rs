@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
-use api::{Check, Code, Health, ReportProgress, Severity, ShadowState, Subject};
+use api::{Check, Code, Health, ReportProgress, Severity, ShadowState, Step, Subject};
 use input::number_text::{bytes, count, duration};
 use pd_member::{MemberState, WrongUrl};
 use scheduler::{ClusterHealth, DrState, FindingKind, Survives};
@@ -14,7 +14,7 @@ use super::constructors::{bare, is_plain, of_members, single};
 use super::parts::{ClusterPart, MemberPart};
 use super::{
     availability, broken_links, dr_auto_sync, failed_tombstones, filling_stores, findings, garbage,
-    headlines, installation, maintenance, mutes, replacements, resolved_ts, schedule_denied, security,
+    headlines, installation, maintenance, mutes, replacements, resolved_ts, schedule_denied, security, steps,
     switch, unreached_stores,
 };
 
@@ -83,6 +83,9 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
 
     let mut health = mutes::apply(health, &member.mutes);
     headlines::fill(&mut health.checks);
+    for check in &mut health.checks {
+        check.next = Step::actions(&check.steps);
+    }
     health
 }
 
@@ -98,7 +101,7 @@ fn all_checks(cluster: Option<&ClusterPart>, member: &MemberPart) -> Vec<Check> 
         add_cluster_checks(&mut found, cluster, member);
     } else if member.serves && member.bootstrapped != Some(false) {
         let summary = "the leader has no data about regions and stores yet".to_owned();
-        found.push(single(Code::Learning, summary, "pd-ctl health"));
+        found.push(single(Code::Learning, summary, steps::ping_members()));
     }
 
     if member.serves {
@@ -115,7 +118,7 @@ fn all_checks(cluster: Option<&ClusterPart>, member: &MemberPart) -> Vec<Check> 
         let leader = member.leader.as_deref().unwrap_or("the leader");
         let summary = format!("this is only {}'s view, because it could not reach {leader}", member.name);
         // This command works without a leader.
-        found.push(single(Code::OneMembersView, summary, "pd-ctl health"));
+        found.push(single(Code::OneMembersView, summary, steps::ping_members()));
     }
 
     found.extend(stalled(member));
@@ -192,7 +195,11 @@ fn spare_voters(leader: &MemberPart) -> usize {
 fn second_group(member: &MemberPart) -> Option<Check> {
     let url = member.second_group.as_ref()?;
     let summary = format!("a member of another group responds at {url} with this cluster's ID");
-    Some(single(Code::SecondGroup, summary, "stop all members of the group that is not meant to serve"))
+    Some(single(
+        Code::SecondGroup,
+        summary,
+        Step::words("stop all members of the group that is not meant to serve"),
+    ))
 }
 
 fn outdated_shadow(member: &MemberPart) -> Option<Check> {
@@ -201,7 +208,11 @@ fn outdated_shadow(member: &MemberPart) -> Option<Check> {
     let error = error.as_ref().filter(|_| age_ms >= SHADOW_AGE_MS_MAX)?;
     let summary =
         format!("this shadow's data is {} old, because it cannot read tikv/pd: {error}", duration(age_ms));
-    let check = single(Code::ShadowOutdated, summary, format!("pd-ctl -u {of} health"));
+    let check = single(
+        Code::ShadowOutdated,
+        summary,
+        Step::command(format!("pd-ctl -u {of} -o table health"), "show whether that PD responds"),
+    );
     Some(Check { since_ms: Some(*read_ms), oldest_ms: Some(age_ms), ..check })
 }
 
@@ -210,7 +221,7 @@ fn lead(member: &MemberPart) -> Vec<Check> {
     let for_ms = since_ms.map(|since| member.as_of_ms.saturating_sub(since));
     let reported = for_ms.map_or(String::new(), |ms| format!(" for {}", duration(ms)));
     // Suggests only a command that works without a leader.
-    let mut next = vec!["pd-ctl health".to_owned()];
+    let mut steps = vec![steps::ping_members()];
     let majority = majority(member).map_or(String::new(), |reported| format!("; {reported}"));
     let (code, summary) = if member.leader.is_none() {
         let name = &member.name;
@@ -228,7 +239,7 @@ fn lead(member: &MemberPart) -> Vec<Check> {
     } else if member.leading && !member.serves {
         // Suggests a restart, because a leader that does not serve cannot resign.
         if for_ms.is_some_and(|ms| ms >= NO_TIMESTAMPS_MS_MAX) {
-            next.push(restart(member));
+            steps.push(restart(member));
         }
         let summary =
             format!("{} is the leader but has served no timestamps{reported}{majority}", member.name);
@@ -239,7 +250,7 @@ fn lead(member: &MemberPart) -> Vec<Check> {
     let outlook = (code == Code::NoLeader && may_continue_alone(member)).then(|| {
         format!("if those members are lost for good, restart only {} with --force-new-cluster, which keeps its state", member.name)
     });
-    vec![Check { count: 1, since_ms, oldest_ms: for_ms, next, outlook, ..bare(code, summary) }]
+    vec![Check { count: 1, since_ms, oldest_ms: for_ms, steps, outlook, ..bare(code, summary) }]
 }
 
 /// Whether this member has a cluster, and too few voters respond for an election.
@@ -286,7 +297,11 @@ fn begun(member: &MemberPart) -> Option<Check> {
         return Some(single(
             Code::NotBootstrapped,
             summary,
-            format!("pd-ctl recover pd-recovered --cluster-id {id}"),
+            Step::command(
+                format!("pd-ctl recover pd-recovered --cluster-id {id}"),
+                "rebuild the records of the cluster",
+            )
+            .only_if("the old group and its snapshots are lost"),
         ));
     }
     let summary = "the cluster is empty, because no store has started yet".to_owned();
@@ -298,7 +313,10 @@ fn begun(member: &MemberPart) -> Option<Check> {
     Some(single(
         Code::NotBootstrapped,
         summary,
-        format!("store --pd {} --addr {host}:20160 --data-dir ./store-1{file}", member.address),
+        Step::command(
+            format!("store --pd {} --addr {host}:20160 --data-dir ./store-1{file}", member.address),
+            "start the first store",
+        ),
     ))
 }
 
@@ -315,8 +333,8 @@ fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
         format!("the data about regions and stores is {} old", duration(age_ms))
     });
     // In a group with one voter, no other member can become leader.
-    let next = match member.others.iter().any(MemberState::votes) {
-        true => "pd-ctl member leader resign".to_owned(),
+    let step = match member.others.iter().any(MemberState::votes) {
+        true => Step::command("pd-ctl member leader resign", "let another member lead"),
         false => restart(member),
     };
     let waited = duration(stuck_ms);
@@ -326,13 +344,13 @@ fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
         since_ms: Some(member.as_of_ms.saturating_sub(stuck_ms)),
         oldest_ms: Some(stuck_ms),
         subjects: vec![Subject::Member(member.name.clone())],
-        next: vec![next],
+        steps: vec![step],
         ..bare(Code::PlannerStuck, summary)
     })
 }
 
-fn restart(member: &MemberPart) -> String {
-    format!("restart pd-server on {}", member.name)
+fn restart(member: &MemberPart) -> Step {
+    Step::words(format!("restart pd-server on {}", member.name))
 }
 
 fn learning(cluster: &ClusterPart) -> Option<Check> {
@@ -350,7 +368,7 @@ fn learning(cluster: &ClusterPart) -> Option<Check> {
         count: heard.stores_expected.saturating_sub(heard.stores).max(1),
         since_ms: Some(since),
         oldest_ms: Some(cluster.wall_ms_at.saturating_sub(since)),
-        next: vec!["pd-ctl store".to_owned()],
+        steps: vec![steps::show_stores()],
         ..bare(Code::Learning, summary)
     })
 }
@@ -388,9 +406,7 @@ fn others(member: &MemberPart) -> Vec<Check> {
         let runs = if differing.len() == 1 { "runs" } else { "run" };
         format!("{names} {runs} a different version ({versions}) than {} ({})", member.name, member.version)
     });
-    // Only the table output shows the versions of the programs.
-    let next = vec!["pd-ctl -o table member".to_owned()];
-    found.extend(versions.map(|check| Check { next, ..check }));
+    found.extend(versions);
     found
 }
 
@@ -419,7 +435,10 @@ fn lagging(member: &MemberPart) -> Option<Check> {
     let mut check = about(&lagging, Code::MemberLagging, |_| reported)?;
     // Only a member that has lost entries must be replaced. The others catch up by themselves.
     let replaced = lagging.iter().filter(|o| o.lost_entries && is_plain(&o.member.name));
-    check.next.extend(replaced.map(|o| format!("pd-ctl member delete name {}", o.member.name)));
+    check.steps.extend(replaced.map(|o| {
+        Step::command(format!("pd-ctl member delete name {}", o.member.name), "remove that member")
+            .irreversible_if("you then rejoin it with an empty directory")
+    }));
     Some(check)
 }
 
@@ -428,7 +447,7 @@ fn stalled(member: &MemberPart) -> Option<Check> {
     let names = &member.stalled;
     let how = |name| format!("the disk of {name} is slow or hanging: its writes have waited more than 1 s");
     let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
-    of_members(Code::MemberLagging, summary, names, "pd-ctl member")
+    of_members(Code::MemberLagging, summary, names, steps::show_members())
 }
 
 /// An even number of members tolerates no more failures than one member less.
@@ -453,16 +472,16 @@ fn even(member: &MemberPart) -> Option<Check> {
     };
     // With TLS, the command also needs the certificates, which are in the configuration of the other members.
     let (scheme, config) = if member.uses_tls { ("https", " --config pd.toml") } else { ("http", "") };
-    let next = format!(
+    let command = format!(
         "pd-server --name NAME --data-dir DIR --client-urls {scheme}://{client} --peer-urls {scheme}://{peer} --join {scheme}://{}{config}",
         member.address
     );
-    Some(single(Code::MembersEven, summary, next))
+    Some(single(Code::MembersEven, summary, Step::command(command, "add a member")))
 }
 
 fn about(members: &[&MemberState], code: Code, summary: impl FnOnce(String) -> String) -> Option<Check> {
     let names: Vec<String> = members.iter().map(|other| other.member.name.clone()).collect();
-    of_members(code, summary(names.join(", ")), &names, "pd-ctl member")
+    of_members(code, summary(names.join(", ")), &names, steps::show_members())
 }
 
 /// Members with a full disk. Only for itself does this member know the directory.
@@ -473,11 +492,11 @@ fn full_disks(member: &MemberPart) -> Option<Check> {
     let others = full.iter().map(|other| format!("the disk of {} is full", other.member.name));
     let summary = own.iter().cloned().chain(others).collect::<Vec<_>>().join("; ");
     let names = own.iter().map(|_| &member.name).chain(full.iter().map(|other| &other.member.name));
-    let next = member.disk.as_ref().map_or("pd-ctl member".to_owned(), |disk| {
+    let step = member.disk.as_ref().map_or_else(steps::show_members, |disk| {
         let shown = if disk.free.files < disk.needed.files { "-i" } else { "-h" };
-        format!("df {shown} {}", disk.directory.display())
+        Step::command(format!("df {shown} {}", disk.directory.display()), "show what is free")
     });
-    of_members(Code::MemberDiskFull, summary, names, next)
+    of_members(Code::MemberDiskFull, summary, names, step)
 }
 
 /// Says what is missing on a full disk.
@@ -505,7 +524,12 @@ fn timestamps(member: &MemberPart) -> Option<Check> {
         duration(ahead_ms),
         member.name
     );
-    of_members(Code::TimestampsAhead, summary, [&member.name], format!("check the clock of {}", member.name))
+    of_members(
+        Code::TimestampsAhead,
+        summary,
+        [&member.name],
+        Step::words(format!("check the clock of {}", member.name)),
+    )
 }
 
 /// Settings that a person changed but that have no effect.
@@ -524,15 +548,15 @@ fn settings(member: &MemberPart) -> Option<Check> {
     let number = count(unapplied.len() as u64, "setting");
     let verb = if unapplied.len() == 1 { "is" } else { "are" };
     let summary = format!("{number} {verb} not applied by this version: {reported}{more}");
-    let mut next: Vec<String> =
+    let mut steps: Vec<Step> =
         unapplied.iter().flat_map(|one| &one.undo).take(SETTINGS_NAMED_MAX).cloned().collect();
     if member.shadow.is_some() {
         // The settings still have their effect in tikv/pd, so nobody should reset them there.
-        next = vec!["pd-ctl shadow report".to_owned()];
-    } else if next.is_empty() {
-        next.push(format!("pd-ctl mute {} --for 7d", Code::SettingsIgnored));
+        steps = vec![Step::command("pd-ctl shadow report", "show what a switch would change")];
+    } else if steps.is_empty() {
+        steps.push(steps::mute(Code::SettingsIgnored, "7d", "you accept this problem"));
     }
-    Some(Check { count: unapplied.len() as u64, next, ..bare(Code::SettingsIgnored, summary) })
+    Some(Check { count: unapplied.len() as u64, steps, ..bare(Code::SettingsIgnored, summary) })
 }
 
 /// Members that cannot be reached at a URL that they announce.
@@ -542,7 +566,7 @@ fn wrong_urls(member: &MemberPart) -> Option<Check> {
         member.others.iter().filter_map(|other| Some((&other.member.name, other.wrong_url.as_ref()?)));
     let wrong: Vec<(&String, &WrongUrl)> = own.chain(others).collect();
     let summary = wrong.iter().map(|(name, url)| format!("{name} {url}")).collect::<Vec<_>>().join("; ");
-    of_members(Code::MemberWrongUrl, summary, wrong.iter().map(|(name, _)| *name), "pd-ctl member")
+    of_members(Code::MemberWrongUrl, summary, wrong.iter().map(|(name, _)| *name), steps::show_members())
 }
 
 fn clock(member: &MemberPart) -> Option<Check> {
@@ -554,5 +578,5 @@ fn clock(member: &MemberPart) -> Option<Check> {
     let summary = format!(
         "the clock of {name} is ahead of the other members by {ahead} more than the tolerated 500 ms, so it is held back"
     );
-    of_members(Code::ClockAhead, summary, [name], format!("correct the clock of {name}"))
+    of_members(Code::ClockAhead, summary, [name], Step::words(format!("correct the clock of {name}")))
 }

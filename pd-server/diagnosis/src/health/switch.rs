@@ -1,10 +1,11 @@
 //! The checks of a switch from or to tikv/pd.
 
-use api::{Check, Code, HandedBack};
+use api::{Check, Code, HandedBack, Step};
 use pd_member::migration::{Progress, Trouble};
 
 use super::constructors::single;
 use super::parts::MemberPart;
+use super::steps;
 
 /// The check of a switch that is under way.
 pub(super) fn check(member: &MemberPart) -> Option<Check> {
@@ -67,7 +68,7 @@ fn trouble_check(trouble: &Trouble, member: &MemberPart) -> Option<Check> {
         ),
         Trouble::Returned => return None,
     };
-    Some(single(code, summary, "pd-ctl health"))
+    Some(single(code, summary, steps::ping_members()))
 }
 
 /// The check of a switch that has no trouble, but is not finished.
@@ -77,7 +78,9 @@ fn progress_check(member: &MemberPart) -> Option<Check> {
     if progress.old_etcd_serves && !progress.is_sealed && member.leader.is_none() {
         let summary =
             "the switch has no leader; start this program on the replaced members, or go back".to_owned();
-        let abandon = format!("pd-ctl adopt --abandon {}", member.address);
+        let abandon =
+            Step::command(format!("pd-ctl adopt --abandon {}", member.address), "go back to tikv/pd")
+                .only_if("you want to stay with tikv/pd");
         return Some(single(Code::SwitchUnfinished, summary, abandon));
     }
     if progress.unreplaced.is_empty() || member.leader.is_none() {
@@ -90,7 +93,7 @@ fn progress_check(member: &MemberPart) -> Option<Check> {
         false => "replace the rest now, or keep them stopped, because etcd's clients hang there",
     };
     let summary = format!("not replaced yet: {}; {remedy}{}", names.join(", "), risk(member));
-    Some(single(Code::SwitchUnfinished, summary, "pd-ctl health"))
+    Some(single(Code::SwitchUnfinished, summary, steps::ping_members()))
 }
 
 /// A sentence to append if one more failure would stop timestamps or etcd's API.
@@ -132,7 +135,7 @@ pub(super) fn stopped(record: Option<&HandedBack>, progress: &Progress) -> Optio
     if is_returned {
         let summary =
             "tikv/pd has the cluster again; stop this member, and start tikv/pd in its place".to_owned();
-        return Some(single(Code::HandedBack, summary, "pd-ctl member"));
+        return Some(single(Code::HandedBack, summary, steps::show_members()));
     }
 
     let (record, summary) = (record?, "this group has stopped for good, to hand its cluster back to tikv/pd");
@@ -142,9 +145,13 @@ pub(super) fn stopped(record: Option<&HandedBack>, progress: &Progress) -> Optio
         Some(_) => single(
             Code::HandedBack,
             format!("{summary}. If the command that stopped it was interrupted, first run `{command}`"),
-            "restart all members together as tikv/pd, on the same data directories",
+            Step::words("restart all members together as tikv/pd, on the same data directories"),
         ),
-        None => single(Code::HandedBack, summary.to_owned(), command),
+        None => single(
+            Code::HandedBack,
+            summary.to_owned(),
+            Step::command(command, "finish the return to tikv/pd"),
+        ),
     })
 }
 
@@ -179,7 +186,9 @@ mod tests {
     fn a_group_that_waits_for_its_restart_asks_for_that() {
         let record = HandedBack { etcd_log: Some(api::EtcdLog::default()), ..HandedBack::default() };
         assert!(
-            stopped(Some(&record), &Progress::default()).unwrap().next[0].starts_with("restart all members")
+            stopped(Some(&record), &Progress::default()).unwrap().steps[0]
+                .action
+                .starts_with("restart all members")
         );
     }
 }

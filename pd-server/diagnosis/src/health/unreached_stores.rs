@@ -5,6 +5,7 @@ use input::number_text::count;
 use pd_cluster::UnreachedStore;
 
 use super::constructors::of_stores;
+use super::steps;
 
 /// One check for all of these stores. It names the first one with its address.
 pub fn check(unreached: &[UnreachedStore], now_ms: u64) -> Option<Check> {
@@ -20,8 +21,8 @@ pub fn check(unreached: &[UnreachedStore], now_ms: u64) -> Option<Check> {
         first.store, first.address, first.reason
     );
     let stores: Vec<u64> = unreached.iter().map(|one| one.store).collect();
-    let next = vec![format!("pd-ctl store {}", first.store)];
-    Some(Check { next, ..of_stores(Code::StoreUnreachable, summary, &stores, first.since_ms, now_ms) })
+    let steps = vec![steps::show_store(first.store)];
+    Some(Check { steps, ..of_stores(Code::StoreUnreachable, summary, &stores, first.since_ms, now_ms) })
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
-use api::{Check, Code, Health, Reason, Subject, Why, WhyLimit, WhyLoad, WhyOperator, WhyRegion, WhyStore};
+use api::{
+    Check, Code, Health, Reason, Step, Subject, Why, WhyLimit, WhyLoad, WhyOperator, WhyRegion, WhyStore,
+};
 use input::number_text::{bytes, count, duration};
 use scheduler::{
     BrokenLink, Drain, LimitState, LoadVerdict, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole,
@@ -10,6 +12,7 @@ use scheduler::{
 use super::broken_links;
 use super::failed_tombstones::FailedTombstone;
 use super::reason::{reason, remedies};
+use super::steps;
 
 pub mod balance;
 pub mod load;
@@ -110,20 +113,19 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
     let replacement = replacement(lost.as_ref(), max_store_down_ms);
     lines.extend(fit.peers().iter().filter_map(|p| peer::line(p, now, &replacement)));
 
-    let mut next: Vec<String> =
-        fit.peers().iter().filter(unhealthy).map(|p| format!("pd-ctl why store {}", p.peer.store)).collect();
+    let mut next: Vec<Step> =
+        fit.peers().iter().filter(unhealthy).map(|p| Step::why_store(p.peer.store)).collect();
     // Without a majority the planner's reasons do not matter.
     if lost.is_none() {
         lines.extend(refusals_to_show(&explanation.now).iter().map(reason));
         next.extend(remedies(&explanation.now));
     }
-    next.push(format!("pd-ctl region {id}"));
 
     if let Some(line) =
         load::region_line(&explanation.levels).filter(|_| explanation.is_hot && lost.is_none())
     {
         lines.push(line);
-        next.push(format!("pd-ctl why store {}", view.leader.store));
+        next.push(Step::why_store(view.leader.store));
     }
     // A repair or another operator comes before any merge.
     if healthy && explanation.operator.is_none() {
@@ -139,7 +141,7 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
         }
         (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted),
     };
-    Why {
+    let why = Why {
         as_of_ms: wall_ms,
         subject: Subject::Region(id.0),
         summary,
@@ -148,11 +150,13 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
         lines,
         kept: kept(&explanation, clock),
         events: Vec::new(),
-        next: unique(next),
+        next: Vec::new(),
+        steps: Vec::new(),
         region: Some(why_region(view, &fit, lost.is_none(), clock)),
         store: None,
         operator: explanation.operator.as_ref().map(|operator| why_operator(operator, clock)),
-    }
+    };
+    with_steps(why, next)
 }
 
 fn why_region(view: &RegionView, fit: &RegionFit, available: bool, clock: Clock) -> WhyRegion {
@@ -325,12 +329,11 @@ fn region_summary(
 /// The checks of the health status that a store causes. `why` repeats them, because `status` sends people to
 /// `why`, which must not say less.
 pub fn caused_by(health: Health, store: u64) -> Vec<Check> {
-    let (subject, command) = (Subject::Store(store), format!("pd-ctl why store {store}"));
+    let subject = Subject::Store(store);
     let is_caused = |check: &Check| {
         let cause = check.cause.as_ref().and_then(|cause| cause.subject.as_ref());
         // `why` has more details about checks of the store itself.
-        !check.subjects.contains(&subject)
-            && (cause == Some(&subject) || check.stores.contains(&store) || check.next.contains(&command))
+        !check.subjects.contains(&subject) && (cause == Some(&subject) || check.stores.contains(&store))
     };
     health.checks.into_iter().filter(is_caused).collect()
 }
@@ -372,7 +375,7 @@ pub fn store(
         problem.is_none() && !stuck && explanation.refuses_peers.iter().all(is_meant) && caused.is_empty();
     let next = store_commands(&explanation, drain.as_ref(), caused);
 
-    Why {
+    let why = Why {
         as_of_ms: wall_ms,
         subject: Subject::Store(id.0),
         summary: store_summary(&explanation, &surveyed, drain.as_ref(), without_tombstone, is_stuck),
@@ -381,7 +384,8 @@ pub fn store(
         lines,
         kept: explanation.kept.iter().map(|noted| noted_reason(noted, clock)).collect(),
         events: Vec::new(),
-        next: unique(next),
+        next: Vec::new(),
+        steps: Vec::new(),
         region: None,
         store: Some(WhyStore {
             id: id.0,
@@ -398,7 +402,8 @@ pub fn store(
             load,
         }),
         operator: None,
-    }
+    };
+    with_steps(why, next)
 }
 
 /// Says that a store is silent or removed, and what happens to its replicas.
@@ -475,11 +480,11 @@ fn add_refusal_lines(
 
 /// The commands that help with a store: first for the checks that it causes, then for the planner's refusals,
 /// then for its drain.
-fn store_commands(explanation: &StoreExplanation, drain: Option<&Drain>, caused: &[Check]) -> Vec<String> {
+fn store_commands(explanation: &StoreExplanation, drain: Option<&Drain>, caused: &[Check]) -> Vec<Step> {
     let id = explanation.summary.store;
-    let own = format!("pd-ctl why store {id}");
-    let mut next: Vec<String> =
-        caused.iter().flat_map(|check| &check.next).filter(|command| **command != own).cloned().collect();
+    let own = Step::why_store(id);
+    let mut next: Vec<Step> =
+        caused.iter().flat_map(|check| &check.steps).filter(|step| **step != own).cloned().collect();
 
     next.extend(remedies(&explanation.refuses_peers));
     next.extend(remedies(&explanation.refuses_leaders));
@@ -491,14 +496,14 @@ fn store_commands(explanation: &StoreExplanation, drain: Option<&Drain>, caused:
     }
 
     if let Some(stop) = drain.and_then(|drain| drain.stopped.as_ref()) {
-        next.extend(stop.regions.iter().take(3).map(|region| format!("pd-ctl why region {region}")));
+        next.extend(stop.regions.iter().take(3).map(Step::why_region));
         next.extend(remedies(std::slice::from_ref(&stop.refusal)));
     } else if let Some((region, refusal)) = drain.and_then(|drain| drain.waits.as_ref()) {
-        next.push(format!("pd-ctl why region {region}"));
+        next.push(Step::why_region(region));
         next.extend(remedies(std::slice::from_ref(refusal)));
     }
 
-    next.push(format!("pd-ctl store {id}"));
+    next.push(steps::show_store(id));
     next
 }
 
@@ -656,15 +661,11 @@ fn noted_reason(noted: &scheduler::Noted, clock: Clock) -> Reason {
 
 /// The same response while an unsafe recovery halts scheduling.
 pub fn during_recovery(why: Why) -> Why {
-    Why { next: super::reason::during_recovery(why.next), ..why }
+    let steps = super::reason::during_recovery(why.steps.clone());
+    with_steps(why, steps)
 }
 
-fn unique(commands: Vec<String>) -> Vec<String> {
-    let mut seen = Vec::new();
-    for command in commands {
-        if !seen.contains(&command) {
-            seen.push(command);
-        }
-    }
-    seen
+fn with_steps(why: Why, steps: Vec<Step>) -> Why {
+    let steps = steps::unique(steps);
+    Why { next: Step::actions(&steps), steps, ..why }
 }

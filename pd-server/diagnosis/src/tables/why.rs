@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::{RuleList, TablePart, TableRow, TableStore, WhyTable};
+use api::{RuleList, Step, TablePart, TableRow, TableStore, WhyTable};
 use bytes::Bytes;
 use input::key_text::Table;
 use input::number_text::{bytes, count, grouped};
@@ -164,9 +164,9 @@ impl TableFacts {
 
         let mut seen = BTreeSet::new();
         regions.retain(|region| seen.insert(*region));
-        let next = regions.iter().map(|region| format!("pd-ctl why region {region}")).collect();
+        let steps: Vec<Step> = regions.iter().map(Step::why_region).collect();
         let (summary, parts, stores) = (summary(&table), self.parts(), self.stores());
-        WhyTable { as_of_ms, table, summary, lines, parts, stores, rules, next }
+        WhyTable { as_of_ms, table, summary, lines, parts, stores, rules, next: Step::actions(&steps), steps }
     }
 
     fn parts(&self) -> Vec<TablePart> {

@@ -468,8 +468,11 @@ fn settings_without_effect_are_listed_with_their_values() {
     ";
     let config = load("", file).unwrap();
     let settings = Settings::first(&config.stated);
-    let reported: Vec<_> =
-        settings.unapplied().into_iter().map(|one| (one.name, one.value, one.undo)).collect();
+    let reported: Vec<_> = settings
+        .unapplied()
+        .into_iter()
+        .map(|one| (one.name, one.value, api::Step::actions(&one.undo)))
+        .collect();
     let line = |name, value: &str, undo: &str| (name, value.to_owned(), vec![undo.to_owned()]);
     let expected = [
         line(

@@ -1,5 +1,6 @@
 //! Settings that are accepted but have no effect yet.
 
+use api::Step;
 use scheduler::SchedulerName;
 use serde::Deserialize;
 use serde_json::Value;
@@ -20,7 +21,7 @@ pub struct Unapplied {
     /// The part of its value that has no effect, as text.
     pub value: String,
     /// Commands that reset it. Empty if there are none.
-    pub undo: Vec<String>,
+    pub undo: Vec<Step>,
 }
 
 /// The part of a chosen value that has no effect. `None` if the value is the default or has its full effect.
@@ -71,31 +72,40 @@ impl Settings {
         all.extend(self.replication_mode.missing_setting().map(|missing| Unapplied {
             name: "replication-mode.replication-mode",
             value: format!("dr-auto-sync (until replication-mode.dr-auto-sync.{missing} is set)"),
-            undo: vec!["pd-ctl config set replication-mode majority".to_owned()],
+            undo: vec![
+                    Step::command("pd-ctl config set replication-mode majority", "turn it off")
+                        .only_if("you do not need this mode"),
+                ],
         }));
         all.reverse();
         all
     }
 
-    fn undo(&self, setting: &Setting) -> Vec<String> {
+    fn undo(&self, setting: &Setting) -> Vec<Step> {
+        let reset = |value: &str| {
+            vec![Step::command(format!("pd-ctl config set {} {value}", setting.name), "restore the default")]
+        };
         match (setting.name.as_str(), &setting.default) {
             (SCHEDULERS, _) => missing_schedulers(&self.schedule.schedulers_v2)
                 // Only a valid name is safe in a command line.
                 .filter(|entry| label::check_key(&entry.kind).is_ok())
                 .map(|entry| format!("pd-ctl scheduler remove {}-scheduler", entry.kind))
+                .map(|line| Step::command(line, "drop a scheduler that has no effect"))
                 .collect(),
             ("label-property", _) => {
                 let label = |kind: &str, LabelProperty { key, value }: &LabelProperty| {
-                    format!("pd-ctl config delete label-property {kind} {key} {value}")
+                    Step::command(
+                        format!("pd-ctl config delete label-property {kind} {key} {value}"),
+                        "drop this setting",
+                    )
+                    .only_if("you do not need this setting")
                 };
                 let all = self.label_property.iter().flatten().filter(|(kind, _)| *kind != REJECT_LEADER);
                 all.flat_map(|(kind, labels)| labels.iter().map(move |l| label(kind, l))).collect()
             }
-            (name, Value::String(text)) if text.is_empty() => vec![format!("pd-ctl config set {name} ''")],
-            (name, Value::String(text)) => vec![format!("pd-ctl config set {name} {text}")],
-            (name, default @ (Value::Number(_) | Value::Bool(_))) => {
-                vec![format!("pd-ctl config set {name} {default}")]
-            }
+            (_, Value::String(text)) if text.is_empty() => reset("''"),
+            (_, Value::String(text)) => reset(text),
+            (_, default @ (Value::Number(_) | Value::Bool(_))) => reset(&default.to_string()),
             // Lists and objects are too long for a command line.
             (_, Value::Null | Value::Array(_) | Value::Object(_)) => Vec::new(),
         }

@@ -66,9 +66,12 @@ fn each_command_says_what_it_is_for_and_none_hides_a_failure() {
     const HIDING: [&str; 3] = ["pd-ctl mute ", "pd-ctl hold ", "pd-ctl config set max-replicas "];
     const RISKY: [&str; 4] = [" delete", " recover ", " --abandon", "config set halt-scheduling"];
     for check in statuses().into_iter().flat_map(|health| health.checks) {
-        for step in check.next.iter().filter(|step| PROGRAMS.iter().any(|it| step.starts_with(it))) {
-            let line = api::next_line(step);
-            assert!(line.contains("  # "), "`libs/api/src/next_step.rs` lacks the purpose of {step}");
+        for step in check.steps.iter().filter(|step| PROGRAMS.iter().any(|it| step.action.starts_with(it))) {
+            let (line, step) = (step.to_string(), &step.action);
+            let (_, comment) = line.split_once("  # ").expect("each command has a purpose");
+            assert!(comment.chars().all(|c| c.is_ascii_alphanumeric() || " ,:/-".contains(c)), "{line}");
+            let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+            assert_eq!(api::without_comment(&words).join(" "), format!("next: {step}"));
 
             let hides = HIDING.iter().any(|it| step.starts_with(it));
             let is_failure = check.severity < Severity::Attention && check.code != Code::HoldExpiring;

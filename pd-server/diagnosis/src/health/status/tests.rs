@@ -44,7 +44,7 @@ pub(super) fn unprotected(name: &str) -> BTreeMap<String, MemberSecurity> {
 }
 
 fn unapplied(name: &'static str, undo: &[&str]) -> Unapplied {
-    Unapplied { name, value: "\"x\"".into(), undo: undo.iter().map(|line| (*line).to_owned()).collect() }
+    Unapplied { name, value: "\"x\"".into(), undo: undo.iter().map(|line| Step::words(*line)).collect() }
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn without_a_leader_it_is_down_since_then() {
     assert_eq!(codes(&health), [Code::NoLeader]);
     assert_eq!((health.checks[0].since_ms, health.checks[0].oldest_ms), (Some(988_000), Some(12_000)));
     assert!(health.checks[0].summary.starts_with("pd-1 has seen no leader for 12 s"), "{health:?}");
-    assert_eq!(health.checks[0].next, ["pd-ctl health"], "what needs a leader does not help");
+    assert_eq!(health.checks[0].next, ["pd-ctl -o table health"], "what needs a leader does not help");
     assert_eq!(health.no_leader_since_ms, Some(988_000));
 }
 

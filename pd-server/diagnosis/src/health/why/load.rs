@@ -167,7 +167,9 @@ impl LoadFacts {
         } else if has_buckets {
             "splitting would help unless one key has all the load, and PD can split it between its buckets"
         } else {
-            why.next.insert(0, format!("pd-ctl operator add split-region {id} --policy=approximate"));
+            let split = format!("pd-ctl operator add split-region {id} --policy=approximate");
+            why.steps.insert(0, api::Step::command(split, "spread its load"));
+            why.next = api::Step::actions(&why.steps);
             "splitting would help unless one key has all the load, but PD does not split it, because its store reports no buckets"
         };
         if let Some(placed) = why.summary.strip_suffix(", nothing to do") {

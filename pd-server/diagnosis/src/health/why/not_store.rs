@@ -1,11 +1,11 @@
 //! Explains why a store gets no replica of a Region. The reasons come from the planner's filters.
 
-use api::{Reason, Subject, Why};
+use api::{Reason, Step, Subject, Why};
 use input::number_text::bytes;
 use scheduler::{Refusal, RegionView, StoreFit};
 
 use super::super::reason::{reason, remedies};
-use super::unique;
+use super::with_steps;
 
 /// The response about one store. It replaces the response about the state of the Region.
 pub fn explain(region: Why, view: &RegionView, fit: &StoreFit) -> Why {
@@ -14,16 +14,16 @@ pub fn explain(region: Why, view: &RegionView, fit: &StoreFit) -> Why {
     lines.extend(preference(fit));
     let mut next = remedies(&fit.refuses);
     next.extend(remedies(&fit.waits));
-    next.push(format!("pd-ctl why store {}", fit.store));
-    next.push(format!("pd-ctl why {of}"));
-    Why {
+    next.push(Step::why_store(fit.store));
+    next.push(Step::why_region(view.meta.id));
+    let why = Why {
         summary: summary(&of, fit),
         may_take: Some(fit.refuses.is_empty()),
         lines,
         kept: Vec::new(),
-        next: unique(next),
         ..region
-    }
+    };
+    with_steps(why, next)
 }
 
 fn summary(of: &str, fit: &StoreFit) -> String {

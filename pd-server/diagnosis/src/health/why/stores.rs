@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use api::{Health, Reason, Subject, Why};
+use api::{Health, Reason, Step, Subject, Why};
 use input::number_text::{bytes, count, duration, grouped};
 use scheduler::{NodeState, Planner, StoreId, StoreProblem, SurveyStore, Time};
 
-use super::unique;
+use super::with_steps;
 
 /// At most this many stores with a problem get their own command.
 const NAMED_MAX: usize = 3;
@@ -87,11 +87,13 @@ pub fn explain(selector: &str, facts: &StoresFacts, health: &Health) -> Why {
         )
     }));
     let troubled = || stores.iter().filter(|store| problem(store).is_some());
-    let mut next: Vec<String> =
-        troubled().take(NAMED_MAX).map(|store| format!("pd-ctl why store {}", store.store)).collect();
+    let mut next: Vec<Step> = troubled().take(NAMED_MAX).map(|store| Step::why_store(store.store)).collect();
     let is_silent = troubled().any(|store| store.status.health.problem().is_some());
-    next.push(format!("pd-ctl {} {selector}", if is_silent { "plan lose" } else { "ok-to-stop" }));
-    Why {
+    next.push(match is_silent {
+        true => Step::command(format!("pd-ctl plan lose {selector}"), "preview the repair of this loss"),
+        false => Step::ok_to_stop(selector),
+    });
+    let why = Why {
         as_of_ms: health.as_of_ms,
         subject: Subject::Stores(selector.to_owned()),
         summary: format!("stores {selector}: {}", states.join(", ")),
@@ -100,9 +102,11 @@ pub fn explain(selector: &str, facts: &StoresFacts, health: &Health) -> Why {
         lines: lines.into_iter().map(|text| Reason { text, ..Reason::default() }).collect(),
         kept: Vec::new(),
         events: Vec::new(),
-        next: unique(next),
+        next: Vec::new(),
+        steps: Vec::new(),
         region: None,
         store: None,
         operator: None,
-    }
+    };
+    with_steps(why, next)
 }

@@ -280,9 +280,8 @@ fn a_drain_shows_what_the_health_status_says_of_its_store() {
         put(&mut planner, id, NodeState::Removing);
     }
     let summary = "1 region has lost quorum because store 2 is disconnected; store 3 is missing as well";
-    let next =
-        ["pd-ctl why store 2", "pd-ctl why store 3", "pd-ctl why region 7"].map(str::to_owned).to_vec();
-    let lost = Check { next, ..bare(Code::RegionNoQuorum, summary.to_owned()) };
+    let steps = vec![Step::why_store(2), Step::why_store(3), Step::why_region(7)];
+    let lost = Check { steps, stores: vec![2, 3], ..bare(Code::RegionNoQuorum, summary.to_owned()) };
     let member = crate::health::parts::MemberPart::default();
     let mut health = crate::health::status::health_status(None, &member);
     health.checks = vec![lost, bare(Code::RegionShort, "another store's".to_owned())];
@@ -478,7 +477,7 @@ fn a_drain_whose_operators_time_out_says_so_while_the_next_one_runs() {
     assert_eq!((line.kind.as_deref(), line.number), (Some("TimesOut"), Some(2)), "{line:?}");
     assert!(line.text.contains("2 operators of region 7 timed out one after another"), "{line:?}");
     assert!(line.text.ends_with("showed no effect within 10 m"), "{line:?}");
-    assert!(why.next.contains(&"pd-ctl operator check 7".to_owned()), "{:?}", why.next);
+    assert!(why.next.contains(&"pd-ctl why region 7".to_owned()), "{:?}", why.next);
 }
 
 fn why_not(planner: &Planner, now: Time, store: u64) -> Why {

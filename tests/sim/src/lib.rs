@@ -5,13 +5,14 @@
 //! `seeds` starts one process for each seed, in which `run` plays it. `plan` draws what the seed switches on,
 //! `faults` and `operator` disturb the `world`, and each file in `invariants/` has the clients and the checks
 //! of one promise. Some seeds run `drills` instead of random faults. In runs with holds, the faults spare the
-//! stores, which get `store_failures` instead.
+//! stores, which get `store_failures` instead. `incidents` have their own course, and check PD's advice.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 
 mod chance;
 mod drills;
 mod faults;
+mod incidents;
 mod invariants;
 mod node;
 mod operator;
@@ -51,6 +52,12 @@ struct Arguments {
     /// Add stores, lose all members but one, and continue with --force-new-cluster
     #[arg(long, conflicts_with_all = ["stores", "holds", "sites", "drill"])]
     recovery: bool,
+    /// Combine faults with mistakes, and let an operator follow PD's advice
+    #[arg(long, conflicts_with_all = ["stores", "holds", "sites", "recovery", "drill"])]
+    incidents: bool,
+    /// Use these ingredients in every incident
+    #[arg(long, requires = "incidents", value_delimiter = ',', value_name = "INGREDIENTS")]
+    with: Vec<incidents::Ingredient>,
     /// Run only this drill, and only the clients that measure its pause
     #[arg(long)]
     drill: Option<drills::Drill>,
@@ -80,8 +87,10 @@ impl Arguments {
             self.holds.then_some("--holds"),
             self.sites.then_some("--sites"),
             self.recovery.then_some("--recovery"),
+            self.incidents.then_some("--incidents"),
         ];
-        switches.into_iter().flatten().map(str::to_owned).chain(drill).collect()
+        let ingredients = self.with.iter().map(|it| format!("--with={}", faults::name(it).replace(' ', "-")));
+        switches.into_iter().flatten().map(str::to_owned).chain(drill).chain(ingredients).collect()
     }
 }
 

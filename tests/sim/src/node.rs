@@ -55,6 +55,8 @@ pub struct State {
     pub is_forced: bool,
     /// Another member has continued without it, so its process must end for good.
     pub is_superseded: bool,
+    /// It has no data, so a start may be rejected.
+    pub may_fail: bool,
     /// It is never started again.
     pub is_gone: bool,
     /// The next start follows the end of the process immediately.

@@ -13,6 +13,7 @@ use rand::{Rng, SeedableRng};
 use crate::chance::{millis, one_of, percent, scale};
 use crate::drills::Drill;
 use crate::faults::Fault;
+use crate::incidents::Ingredient;
 use crate::invariants::store_keys::KEYS_PER_WRITER;
 use crate::operator::Command;
 use crate::report;
@@ -39,6 +40,8 @@ pub struct Plan {
     /// The steps of `recovery` take the place of faults.
     pub has_recovery: bool,
     pub store_failures: Vec<StoreFailure>,
+    /// What happens in an incident, in this order.
+    pub ingredients: Vec<Ingredient>,
     /// Members advertise the names of their hosts.
     pub has_names: bool,
     /// Each start of a member may set another `election-interval`.
@@ -123,6 +126,18 @@ impl Plan {
         }
     }
 
+    /// Draws the ingredients unless some are given. One member is enough for most, and costs a fifth.
+    pub fn with_incident(given: Vec<Ingredient>) -> Self {
+        let ingredients = if given.is_empty() { Ingredient::draw() } else { given };
+        Self {
+            members: ingredients.iter().find_map(|it| it.members()).unwrap_or(if percent(5) { 3 } else { 1 }),
+            ingredients,
+            has_mixed_timeouts: false,
+            cancelled_percent: 0,
+            ..Self::with_faults(false)
+        }
+    }
+
     fn with_faults(has_stores: bool) -> Self {
         let share = rand::random_range(15..80);
         let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(|_| percent(share)).collect();
@@ -149,6 +164,7 @@ impl Plan {
             has_sites: false,
             has_recovery: false,
             store_failures: Vec::new(),
+            ingredients: Vec::new(),
             has_names: false,
             has_mixed_timeouts: percent(25),
             fault_interval: millis(200, 3_000),

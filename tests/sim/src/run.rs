@@ -9,7 +9,7 @@ use crate::invariants::{self, no_crash, pauses, recovery, service};
 use crate::plan::Plan;
 use crate::report::{self, violation};
 use crate::world::{Phase, World};
-use crate::{Arguments, faults, operator};
+use crate::{Arguments, faults, incidents, operator};
 
 /// Simulated time in which a healthy cluster must complete what is pending. A drain takes longest.
 const COMPLETED_WITHIN: Duration = Duration::from_secs(180);
@@ -17,11 +17,18 @@ const COMPLETED_WITHIN: Duration = Duration::from_secs(180);
 pub fn play(seed: u64, arguments: &Arguments) -> ! {
     let (has_stores, has_holds, drill) = (arguments.stores, arguments.holds, arguments.drill);
     let (has_sites, has_recovery) = (arguments.sites, arguments.recovery);
+    let ingredients = arguments.incidents.then(|| arguments.with.clone());
     let log = tracing_subscriber::fmt().with_env_filter(&arguments.log).with_writer(|| report::Log);
     log.without_time().with_ansi(false).with_target(false).init();
     no_crash::watch_for_panics();
     sim_os::run(seed, move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        if let Some(ingredients) = ingredients {
+            let plan = Plan::with_incident(ingredients);
+            report::note("PLAN", format_args!("{:?} with {} members", plan.ingredients, plan.members));
+            LocalSet::new().block_on(&runtime, async { Box::pin(incidents::play(World::start(plan))).await });
+            report::finish(None)
+        }
         let plan = if has_holds {
             Plan::with_holds()
         } else if has_sites {

@@ -11,12 +11,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use crate::Arguments;
 use crate::report::Report;
+use crate::{Arguments, incidents};
 
 /// Real time after which a seed counts as stuck, as in a loop without a system call. An unoptimised one needs
 /// a minute or two, but the tests give it only the CPU time that others leave.
 const STUCK_AFTER: Duration = Duration::from_secs(1_500);
+/// This many incidents must reach every health code that they can.
+const COVERAGE_SEEDS: u64 = 500;
 /// Interval of the progress lines if the output is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// Settings of glibc's allocator for threads that take turns. They save a tenth of a run, and do not change
@@ -68,7 +70,11 @@ pub fn run_all(arguments: &Arguments) -> Result<bool> {
             }
         }
         totals.print(arguments);
-        Ok(totals.violations.is_empty())
+        let judges_coverage =
+            arguments.incidents && arguments.with.is_empty() && totals.seeds >= COVERAGE_SEEDS;
+        let missed = if judges_coverage { incidents::missed_codes(&totals.sums.checked) } else { Vec::new() };
+        missed.iter().for_each(|code| println!("no incident has reached {code}"));
+        Ok(totals.violations.is_empty() && missed.is_empty())
     })
 }
 

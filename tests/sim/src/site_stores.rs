@@ -16,7 +16,9 @@ use futures::channel::mpsc;
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::{self, Peer, PeerRole};
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse, StoreHeartbeatRequest, StoreStats};
+use proto::pdpb::{
+    PeerStats, RegionHeartbeatRequest, RegionHeartbeatResponse, StoreHeartbeatRequest, StoreStats,
+};
 use proto::replication_modepb::{
     DrAutoSync, DrAutoSyncState, RegionReplicationState, RegionReplicationStatus, StoreDrAutoSyncStatus,
 };
@@ -28,6 +30,8 @@ use crate::world::World;
 
 pub const SITES: [&str; 2] = ["east", "west"];
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
+/// After this time, a leader reports a peer as down.
+const MAX_PEER_DOWN: Duration = Duration::from_secs(120);
 const CAUGHT_UP_ENTRIES: usize = 50;
 /// A split adds this to the ID of a Region, for that of the new one.
 const SPLIT_ID_STEP: u64 = 50;
@@ -35,6 +39,8 @@ const SPLIT_ID_STEP: u64 = 50;
 pub struct Store {
     pub site: &'static str,
     pub is_up: bool,
+    /// It reaches no other store.
+    pub is_isolated: bool,
     pub told: Option<DrAutoSync>,
 }
 
@@ -54,6 +60,10 @@ pub struct Region {
     pub is_covered: bool,
     /// When it last acknowledged a write that the state did not require in both data centres.
     pub last_by_majority: Duration,
+    /// It elects no leader until one of its stores restarts.
+    pub is_hung: bool,
+    /// When each peer last responded to the leader.
+    responded: BTreeMap<u64, Duration>,
     /// Where it will split.
     split_key: Option<Vec<u8>>,
 }
@@ -64,9 +74,9 @@ pub struct Model {
 }
 
 impl Region {
-    pub fn new(meta: metapb::Region, split_key: Vec<u8>) -> Self {
+    pub fn new(meta: metapb::Region, split_key: Option<Vec<u8>>) -> Self {
         let matched = meta.peers.iter().map(|peer| (peer.store_id, 0)).collect();
-        let (leader, split_key) = (meta.peers[0].store_id, Some(split_key));
+        let leader = meta.peers[0].store_id;
         Self { leader, term: 6, meta, matched, split_key, ..Self::default() }
     }
 
@@ -87,6 +97,12 @@ impl Region {
                 self.meta.peers.iter().filter(|peer| [PeerRole::Voter, joint].contains(&peer.role()));
             voters.map(|peer| peer.store_id).collect()
         })
+    }
+
+    /// The stores whose peers vote once a change of peers is complete.
+    pub fn voters(&self) -> impl Iterator<Item = u64> + use<> {
+        let [new, _] = self.halves();
+        new.into_iter()
     }
 
     pub fn has_quorum(&self, counts: impl Fn(u64) -> bool) -> bool {
@@ -117,11 +133,15 @@ impl Region {
 }
 
 impl Model {
-    fn reaches(&self, one: u64, other: u64) -> bool {
+    pub fn add_store(&mut self, id: u64, site: &'static str) {
+        self.stores.insert(id, Store { site, is_up: false, is_isolated: false, told: None });
+    }
+
+    pub fn reaches(&self, one: u64, other: u64) -> bool {
         let sends = |from, to| {
-            let Store { is_up, told, .. } = &self.stores[&from];
+            let Store { is_up, is_isolated, told, .. } = &self.stores[&from];
             let available = told.as_ref().map_or(&[][..], |told| &told.available_stores);
-            *is_up && (from == to || available.is_empty() || available.contains(&to))
+            *is_up && (from == to || !is_isolated && (available.is_empty() || available.contains(&to)))
         };
         sends(one, other) && sends(other, one)
     }
@@ -129,6 +149,7 @@ impl Model {
     fn can_lead(&self, region: &Region, store: u64) -> bool {
         let has_log = region.matched.get(&store) == Some(&region.log.len());
         has_log
+            && !region.is_hung
             && region.halves().concat().contains(&store)
             && region.has_quorum(|other| self.reaches(store, other))
     }
@@ -137,6 +158,7 @@ impl Model {
         self.stores.entry(store).and_modify(|it| it.is_up = is_up);
         for region in &mut self.regions {
             region.synced_in.remove(&store);
+            region.is_hung &= !(is_up && region.voters().any(|voter| voter == store));
         }
     }
 
@@ -156,7 +178,7 @@ impl Model {
         })
     }
 
-    fn commits(&self, region: &Region) -> bool {
+    pub fn commits(&self, region: &Region) -> bool {
         let needs_both = self.has_group_commit(region);
         let reaches_all_sites = |half: &Vec<u64>| {
             let reached = half.iter().filter(|id| self.reaches(region.leader, **id));
@@ -187,8 +209,13 @@ impl Model {
 
             let acknowledged = self.commits(region).then(sim_os::now);
             region.log.extend(acknowledged);
-            let reached = stores.into_iter().filter(|id| self.reaches(leader, *id));
-            region.matched.extend(reached.map(|id| (id, region.log.len())));
+            for id in stores {
+                let responded = region.responded.entry(id).or_insert(sim_os::now());
+                if self.reaches(leader, id) {
+                    *responded = sim_os::now();
+                    region.matched.insert(id, region.log.len());
+                }
+            }
             region.is_covered = self.has_both_sites(region)
                 && (region.is_covered || self.in_both(region) == region.log.len());
             if let Some(now) = acknowledged.filter(|_| !self.has_group_commit(region)) {
@@ -223,13 +250,20 @@ impl Model {
         Some(RegionReplicationStatus { state: state.into(), state_id: told.state_id })
     }
 
-    fn reports(&mut self, store: u64) -> Vec<RegionHeartbeatRequest> {
+    pub fn reports(&mut self, store: u64) -> Vec<RegionHeartbeatRequest> {
         let mut regions = std::mem::take(&mut self.regions);
         let led = regions.iter_mut().filter(|it| it.leader == store && self.can_lead(it, store));
         let report = |region: &mut Region| {
             let replication_status = self.check_replication(region);
             let peers = || region.meta.peers.iter().copied();
+            let down = |peer: Peer| {
+                let silence = sim_os::now() - *region.responded.get(&peer.store_id)?;
+                // Whole minutes, so that the report does not change all the time.
+                let down_seconds = silence.as_secs() / 60 * 60;
+                (silence >= MAX_PEER_DOWN).then_some(PeerStats { peer: Some(peer), down_seconds })
+            };
             RegionHeartbeatRequest {
+                down_peers: peers().filter_map(down).collect(),
                 region: Some(region.meta.clone()),
                 leader: peers().find(|peer| peer.store_id == store),
                 pending_peers: peers().filter(|peer| !region.matched.contains_key(&peer.store_id)).collect(),
@@ -244,7 +278,7 @@ impl Model {
         reports
     }
 
-    fn obey(&mut self, command: RegionHeartbeatResponse) {
+    pub fn obey(&mut self, command: RegionHeartbeatResponse) {
         let is_meant =
             |it: &Region| (it.meta.id, it.meta.region_epoch) == (command.region_id, command.region_epoch);
         let Some(at) = self.regions.iter().position(|it| is_meant(it) && self.commits(it)) else { return };

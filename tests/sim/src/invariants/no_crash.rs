@@ -42,6 +42,7 @@ pub fn is_final(node: &Node, end: &End) -> bool {
         // Only a running process can wait for space, and only until it is asked to stop.
         End::Returned(Err(_)) if has_lacked_space && !node.has_started() => false,
         End::Exited if has_lacked_space && node.is_terminated() => false,
+        End::Returned(Err(_)) if node.state.lock().may_fail && !node.has_started() => false,
         End::Returned(Ok(())) if node.state.lock().is_leaving => true,
         End::Returned(Err(error)) if node.state.lock().is_leaving && error.contains("removed") => true,
         End::Returned(Err(error)) if node.state.lock().is_superseded && error.contains("was recovered") => {

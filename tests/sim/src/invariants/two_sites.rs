@@ -74,7 +74,12 @@ impl Scene {
         let store = |n: u64| {
             (
                 FIRST_STORE + 10 * n,
-                Store { site: SITES[usize::from(n >= STORES_PER_SITE)], is_up: true, told: None },
+                Store {
+                    site: SITES[usize::from(n >= STORES_PER_SITE)],
+                    is_up: true,
+                    is_isolated: false,
+                    told: None,
+                },
             )
         };
         let region = |n: u64| {
@@ -91,7 +96,7 @@ impl Scene {
                 peers: (0..=2 * dr_voters).map(peer).collect(),
                 ..Default::default()
             };
-            Region::new(meta, key(n, 1))
+            Region::new(meta, Some(key(n, 1)))
         };
         let model = Model {
             stores: (0..2 * STORES_PER_SITE).map(store).collect(),

@@ -1,0 +1,31 @@
+//! Each health code appears in some incident, or has a reason why it cannot.
+
+use std::collections::BTreeMap;
+
+use api::{Code, Health};
+
+use crate::report;
+
+/// Codes that no incident reaches, with the reason. Tests with real processes cover them.
+const OUT_OF_REACH: &[(&str, &[Code])] = &[];
+
+pub fn note(health: &Health) {
+    for check in &health.checks {
+        let codes = [check.code].into_iter().chain(check.cause.as_ref().map(|cause| cause.code));
+        codes.for_each(|code| report::checked(&name(code), 1));
+    }
+}
+
+/// The codes that many runs should have reached, but are not among the operations that they have checked.
+pub fn missed_codes(checked: &BTreeMap<String, u64>) -> Vec<Code> {
+    let is_excused = |code: &Code| OUT_OF_REACH.iter().any(|(_, codes)| codes.contains(code));
+    Code::ALL
+        .iter()
+        .copied()
+        .filter(|code| !is_excused(code) && !checked.contains_key(&name(*code)))
+        .collect()
+}
+
+fn name(code: Code) -> String {
+    format!("reports of {code}")
+}

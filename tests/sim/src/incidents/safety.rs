@@ -1,0 +1,52 @@
+//! No suggested step destroys data that is still there, or lowers redundancy.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::machines::{Machine, Power};
+use super::scene::Scene;
+use crate::report::check;
+
+/// PD needs this long to learn of a change.
+const NOTICED_WITHIN: Duration = Duration::from_secs(30);
+
+/// Faults cost copies, but PD never takes a Region below the number that it had or that the owner wants.
+pub async fn check_copies(scene: &Scene) {
+    let mut before = BTreeMap::new();
+    loop {
+        let has_data = |store: &u64| {
+            let has_it =
+                |it: &Machine| it.id == *store && it.power != Power::Gone || it.unmounted == Some(*store);
+            !scene.machines_where(has_it).is_empty()
+        };
+        for region in &scene.model.borrow().regions {
+            let voters = Vec::from_iter(region.voters());
+            let earlier: Vec<u64> = before.insert(region.meta.id, voters.clone()).unwrap_or_default();
+            let [had, has] =
+                [&earlier, &voters].map(|stores| stores.iter().filter(|id| has_data(id)).count());
+            let id = region.meta.id;
+            check!(has >= had.min(scene.replicas), "region {id} has gone from {earlier:?} to {voters:?}");
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// A step that cannot be undone must not even be suggested if PD can know that it is wrong.
+pub fn check_suggestion(scene: &Scene, line: &str) {
+    if scene.calm_for() < NOTICED_WITHIN {
+        return;
+    }
+    match line.split(' ').collect::<Vec<_>>()[..] {
+        ["store", "delete", id, "--lost"] => {
+            let is_calling = id.parse().ok().and_then(|id| scene.machine(id)).is_some_and(|it| it.calls_pd());
+            check!(!is_calling, "PD suggests `{line}` for a store that is calling it");
+        }
+        ["member", "delete", "name", name] => {
+            let is_working = scene.group.working().iter().any(|member| member.name == name);
+            check!(!is_working, "PD suggests `{line}` for a working member");
+        }
+        _ => {}
+    }
+}

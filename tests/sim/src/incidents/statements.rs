@@ -1,0 +1,184 @@
+//! No statement is false: who is down, what PD will do and when, and what the events say has happened.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::{Check, Code, EventKind, EventList};
+
+use super::machines::Machine;
+use super::scene::{Scene, Status};
+use crate::report::{self, check};
+
+/// Statements may lag behind a change for this long.
+const SETTLED: Duration = Duration::from_secs(45);
+/// Promised work may begin or end this much later.
+const SLACK: Duration = Duration::from_secs(90);
+/// Work may take this many times as long as estimated.
+const ESTIMATE_FACTOR: u32 = 3;
+
+/// The predictions since the last change.
+#[derive(Default)]
+pub struct Claims {
+    /// For each store, when its repair is to begin, and how many replicas it had.
+    repairs: BTreeMap<u64, (Duration, usize)>,
+    /// For each kind of work, the latest time by which its first estimate would be fair.
+    ends: BTreeMap<String, Duration>,
+}
+
+impl Claims {
+    pub async fn check(&mut self, scene: &Scene, status: &Status) {
+        if scene.calm_for() < SETTLED {
+            *self = Claims::default();
+            return;
+        }
+        status.health.checks.iter().for_each(|check| check_who_is_down(scene, check, status));
+        self.check_promises(scene, status);
+        self.check_estimates(status);
+        check_survival(scene, status);
+        if scene.group.working().len() < scene.world.plan.members {
+            check_members(scene).await;
+        }
+        if !status.health.work.is_empty() {
+            check_preview(scene).await;
+        }
+    }
+
+    fn check_promises(&mut self, scene: &Scene, status: &Status) {
+        let (now, text) = (sim_os::now(), &status.text);
+        for check in &status.health.checks {
+            let outlook = check.outlook.as_deref().unwrap_or_default();
+            let Some((_, rest)) = outlook.split_once("starts to replace the replicas in ") else { continue };
+            let wait = span(rest);
+            for store in &check.stores {
+                let left = scene.replicas_on(*store);
+                let (_, had) = *self.repairs.entry(*store).or_insert((now + wait, left));
+                check!(
+                    left >= had || wait < SETTLED,
+                    "the repair of store {store} has already begun:\n{text}"
+                );
+            }
+            report::checked("promises of a repair", 1);
+        }
+        for (store, (due, had)) in &self.repairs {
+            let is_back = scene.model.borrow().stores[store].is_up;
+            let has_begun = *had == 0 || scene.replicas_on(*store) < *had;
+            check!(
+                has_begun || is_back || now < *due + SLACK,
+                "the promised repair of store {store} never began:\n{text}"
+            );
+        }
+    }
+
+    fn check_estimates(&mut self, status: &Status) {
+        let (now, health, text) = (sim_os::now(), &status.health, &status.text);
+        self.ends.retain(|kind, _| health.work.iter().any(|work| work.kind == *kind));
+        for work in &health.work {
+            if let Some(left_ms) = work.left_ms {
+                let is_stuck =
+                    work.kind == "drain" && health.checks.iter().any(|it| it.code == Code::DrainBlocked);
+                check!(!is_stuck, "a stuck drain has an estimate:\n{text}");
+                let end = now + Duration::from_millis(left_ms) * ESTIMATE_FACTOR + SLACK;
+                self.ends.entry(work.kind.clone()).or_insert(end);
+                report::checked("estimates", 1);
+                check!(
+                    now <= self.ends[&work.kind],
+                    "the {} takes far longer than estimated:\n{text}",
+                    work.kind
+                );
+            }
+        }
+    }
+}
+
+/// Reads a time such as `1 m 30 s` at the start of a text.
+fn span(text: &str) -> Duration {
+    let words = Vec::from_iter(text.split([' ', ';', ',']));
+    let part = |pair: &[&str]| {
+        let unit =
+            [("s", 1), ("m", 60), ("h", 3_600)].into_iter().find(|(unit, _)| pair.get(1) == Some(unit))?;
+        Some(pair[0].parse::<u64>().ok()? * unit.1)
+    };
+    Duration::from_secs(words.chunks(2).map_while(part).sum())
+}
+
+fn check_who_is_down(scene: &Scene, check: &Check, status: &Status) {
+    let says_down = ["is down", "are down", "is disconnected", "are disconnected"]
+        .iter()
+        .any(|it| check.headline.contains(it));
+    let blamed = match check.cause.as_ref().and_then(|cause| cause.subject.as_ref()) {
+        Some(api::Subject::Store(id)) => vec![*id],
+        _ if check.headline.starts_with("All stores") => {
+            scene.machines_where(|_| true).iter().map(|it| it.id).collect()
+        }
+        _ => check.stores.clone(),
+    };
+    for store in blamed.into_iter().filter(|_| says_down) {
+        let is_calling = scene.machine(store).as_ref().is_some_and(Machine::calls_pd);
+        check!(!is_calling, "store {store} is calling PD:\n{}", status.text);
+        report::checked("stores that are called down", 1);
+    }
+}
+
+fn check_survival(scene: &Scene, status: &Status) {
+    let Some(survives) = &status.health.survives else { return };
+    let model = scene.model.borrow();
+    let by_zone = survives.contains("any one zone");
+    for (lost, store) in model.stores.iter().filter(|_| survives.contains("any one")) {
+        let is_left = |id: u64| id != *lost && !(by_zone && model.stores[&id].site == store.site);
+        let all_survive = model.regions.iter().all(|region| region.has_quorum(is_left));
+        check!(all_survive, "the cluster would not survive {survives}:\n{}", status.text);
+    }
+    report::checked("claims of survival", 1);
+}
+
+/// A member without the group's state is not healthy.
+async fn check_members(scene: &Scene) {
+    let (json, _) = scene.ctl("-o json health").await;
+    let Ok(serde_json::Value::Array(rows)) = serde_json::from_str(&json) else { return };
+    for row in rows.iter().filter(|row| row["health"] == true) {
+        let works = scene.group.working().iter().any(|member| row["name"] == member.name);
+        check!(works, "{} is called healthy, but does not run with the group's state: {json}", row["name"]);
+        report::checked("members that are called healthy", 1);
+    }
+}
+
+/// A new store makes PD remove no replica for good.
+async fn check_preview(scene: &Scene) {
+    let has_surplus = scene.model.borrow().regions.iter().any(|it| it.voters().count() > scene.replicas + 1);
+    let is_as_meant = scene.mistakes.borrow().is_empty() && !scene.group.was_recovered.get();
+    let (preview, _) = scene.ctl("plan join").await;
+    check!(
+        has_surplus || !is_as_meant || !preview.contains("permanently removed"),
+        "a false warning: {preview}"
+    );
+}
+
+pub async fn check_events(scene: &Scene) {
+    let (json, _) = scene.ctl("-o json events --since 24h").await;
+    let events = serde_json::from_str::<EventList>(&json).expect("a list of events").events;
+    let all = Vec::from_iter(events.iter().map(|event| format!("{} {}", event.kind, event.text))).join("\n");
+
+    for machine in scene.machines_where(|_| true) {
+        let joins = all.matches(&format!("store {} joined", machine.id)).count();
+        check!(joins <= 1, "store {} has joined only once:\n{all}", machine.id);
+    }
+    let names_recovery = ["force-new-cluster", "restored"].iter().any(|words| all.contains(words));
+    check!(
+        names_recovery == scene.group.was_recovered.get(),
+        "the events are wrong about a recovery:\n{all}"
+    );
+    if scene.was_async.get() {
+        check!(all.contains("async"), "no event says from when DR lacked writes:\n{all}");
+        let mut ends = events.iter().filter(|event| event.kind == EventKind::Ended);
+        check!(
+            !ends.any(|it| it.text.contains("has all acknowledged writes")),
+            "DR has lacked writes:\n{all}"
+        );
+    }
+    report::checked("events", events.len());
+}
+
+pub fn check_readable(scene: &Scene) {
+    let commands = scene.unreadable.borrow();
+    check!(commands.is_empty(), "suggested commands print JSON: {commands:?}");
+}

@@ -12,7 +12,7 @@ pub enum EventKind {
     Began,
     /// A health check has ended, or no longer affects some stores or members.
     Ended,
-    /// Another member leads.
+    /// Another member leads, or the group was recovered.
     Leader,
     /// The leader has served no timestamps for a moment, without an election.
     Pause,
@@ -20,6 +20,8 @@ pub enum EventKind {
     Store,
     /// A setting, rule, mute or hold has changed.
     Config,
+    /// The state of DR Auto-Sync has changed.
+    Dr,
     /// The operators of one cause that ended in one minute.
     Operators,
     /// A kind that only a newer version knows.
@@ -29,8 +31,8 @@ pub enum EventKind {
 }
 
 words! { EventKind:
-    Began "began", Ended "ended", Leader "leader", Pause "pause", Member "member", Store "store", Config "config", Operators "operators",
-    Other "other"
+    Began "began", Ended "ended", Leader "leader", Pause "pause", Member "member", Store "store", Config "config", Dr "dr",
+    Operators "operators", Other "other"
 }
 
 /// Something that happened in the cluster.

@@ -43,6 +43,9 @@ pub struct Recovery {
     pub trusts_barriers: bool,
     /// The old group still had a leader.
     pub is_rehearsal: bool,
+    /// It began with `--force-new-cluster`. Version 1.1 does not record that.
+    #[serde(default)]
+    pub is_of_survivor: bool,
 }
 
 impl Recovery {
@@ -141,7 +144,8 @@ impl RestoredSnapshot {
         let is_of_survivor = found.get(&keys.recovery()).is_some_and(Bytes::is_empty);
         let is_current = is_of_survivor && now_ns().saturating_sub(bound_ns) < SURVIVOR_AGE_NS_MAX;
 
-        adapted.insert(keys.recovery(), Recovery { trusts_barriers: is_current, ..Recovery::now() }.encode());
+        let recovery = Recovery { trusts_barriers: is_current, is_of_survivor, ..Recovery::now() };
+        adapted.insert(keys.recovery(), recovery.encode());
         adapted.insert(
             keys.provisional(),
             found.get(&keys.provisional()).filter(|_| is_of_survivor).cloned().unwrap_or_default(),

@@ -112,11 +112,11 @@ impl OpenChecks {
                 if open.subjects.is_empty() { String::new() } else { format!(" for {}", names(&gone)) };
             let at_least = if open.is_vague { "at least " } else { "" };
             let lasted = at_least.to_owned() + &duration(health.as_of_ms.saturating_sub(open.since_ms));
-            events.push(open.event(
-                EventKind::Ended,
-                format!("ended{part} after {lasted}: {}", open.text),
-                &gone,
-            ));
+            // The first sentence has details that may have become false since, whereas the headline only names
+            // the problem.
+            let name =
+                open.headline.as_ref().map_or(open.code.to_string(), |it| format!("{it} ({})", open.code));
+            events.push(open.event(EventKind::Ended, format!("ended{part} after {lasted}: {name}"), &gone));
         }
         self.0.retain(|open| !open.subjects.is_empty());
         events
@@ -221,8 +221,14 @@ mod tests {
         assert_eq!(texts(&mut open, &[short(&[1])], SETTLED), ["[1]"]);
         assert_eq!(texts(&mut open, &[short(&[1, 2, 3])], SETTLED), ["[1, 2, 3]"]);
         assert_eq!(texts(&mut open, &[short(&[1]), short(&[2, 3])], SETTLED), [""; 0]);
-        assert_eq!(texts(&mut open, &[short(&[1, 2])], SETTLED), ["ended for store 3 after 1 m: [1, 2, 3]"]);
-        assert_eq!(texts(&mut open, &[], SETTLED), ["ended after 1 m: [1]", "ended after 1 m: [1, 2, 3]"]);
+        assert_eq!(
+            texts(&mut open, &[short(&[1, 2])], SETTLED),
+            ["ended for store 3 after 1 m: [1, 2, 3] (REGION_SHORT)"]
+        );
+        assert_eq!(
+            texts(&mut open, &[], SETTLED),
+            ["ended after 1 m: [1] (REGION_SHORT)", "ended after 1 m: [1, 2, 3] (REGION_SHORT)"]
+        );
     }
 
     #[test]
@@ -232,6 +238,15 @@ mod tests {
         assert_eq!(texts(&mut open, &checks, SETTLED), ["[1], and 149 similar problems"]);
         assert_eq!(texts(&mut open, &checks, SETTLED), [""; 0]);
         assert_eq!(texts(&mut open, &[], SETTLED).len(), 1);
+    }
+
+    #[test]
+    fn the_end_of_a_problem_does_not_repeat_its_first_sentence() {
+        let summary = "DR has all acknowledged writes so far".to_owned();
+        let began = Check { headline: "Not in sync".into(), summary, ..check(Code::DrOutOfSync, &[]) };
+        let mut open = OpenChecks::default();
+        assert_eq!(texts(&mut open, &[began], SETTLED), ["DR has all acknowledged writes so far"]);
+        assert_eq!(texts(&mut open, &[], SETTLED), ["ended after 1 m: Not in sync (DR_OUT_OF_SYNC)"]);
     }
 
     #[test]
@@ -250,8 +265,8 @@ mod tests {
         let mistaken = [check(Code::RegionShort, &[1]), learning.clone()];
         assert_eq!(texts(&mut open, &mistaken, Duration::from_secs(5)), [""; 0]);
         assert_eq!(texts(&mut open, &[lost, learning], Duration::from_secs(30)), [""; 0]);
-        assert_eq!(texts(&mut open, &[], SETTLED), ["ended after 1 m: [1, 2]"]);
-        assert_eq!(texts(&mut open, &[], 7 * SETTLED), ["ended after 1 m: []"]);
+        assert_eq!(texts(&mut open, &[], SETTLED), ["ended after 1 m: [1, 2] (REGION_NO_QUORUM)"]);
+        assert_eq!(texts(&mut open, &[], 7 * SETTLED), ["ended after 1 m: [] (REGION_PENDING)"]);
     }
 
     #[test]

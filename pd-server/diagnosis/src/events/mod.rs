@@ -2,9 +2,11 @@
 //! time.
 
 mod checks;
+mod dr_state;
 mod pauses;
 mod recorder;
 mod records;
+mod recovery;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::checks::OpenChecks;
-use super::{KEPT_MS, key, pauses, records};
+use super::{KEPT_MS, key, pauses, records, recovery};
 use crate::health::{HealthMonitor, Pauses};
 
 /// The name of the record with the [`Position`].
@@ -122,11 +122,16 @@ impl Recorder {
         let key = self.session.keys.health(POSITION);
         let mut stored = kv.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);
         let known = stored.as_ref().and_then(|value| serde_json::from_slice(value).ok());
-        let mut position =
-            known.unwrap_or_else(|| Position { revision: kv.revision().0, ..Position::default() });
+        let is_first = known.is_none();
+        let mut position: Position = known.unwrap_or_default();
+        let mut recovery = self.recovery(&mut position).await?;
+        if is_first {
+            position.revision = kv.revision().0;
+        }
 
         loop {
-            let mut events = match self.new_leader(&mut position).await {
+            let leader = self.new_leader(&mut position).await;
+            let mut events = match recovery.take().or(leader) {
                 // A leader can be lost again soon, so its own event waits only for its cause.
                 Some(event) => vec![event],
                 None => self.changed_records(&mut position).await?,
@@ -149,6 +154,17 @@ impl Recorder {
             }
             sleep(INTERVAL).await;
         }
+    }
+
+    /// The event of a recovery, unless the position already covers it. It also stands for the first election.
+    async fn recovery(&self, position: &mut Position) -> Result<Option<Event>, KvError> {
+        let (keys, term) = (self.session.keys.clone(), self.session.term.0);
+        let (name, after) = (self.session.members().own().name.clone(), Revision(position.revision));
+        let leader = name.clone();
+        let found = self.session.kv().off_thread(move |kv| recovery::since(kv, &keys, after, &leader, term));
+        let Some((text, revision)) = found.await? else { return Ok(None) };
+        (position.term, position.leader, position.revision) = (term, name, revision.0);
+        Ok(Some(Event { kind: EventKind::Leader, text, ..Event::default() }))
     }
 
     /// The event of this leader's election, unless the position already covers it.

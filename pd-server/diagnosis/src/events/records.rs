@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use api::{Event, EventKind, Hold};
 use input::number_text::{count, duration};
 use pd_cluster::{HOLDS_RECORD, LeaderSession, changed_store_fields, decode_holds, labels_text, store_names};
-use pd_kv::keys::Keys;
+use pd_kv::keys::{CLUSTER_ID, Keys};
 use pd_kv::state::{self, KeyRange, Kv, KvError, Revision, readable_name, record_changes};
 use pd_limits::cut;
 use prost::Message;
 use proto::{metapb, pdpb};
 
+use super::dr_state;
 use crate::health::mutes;
 
 /// One round reads at most this many parts of the history, and stops after a part with this many changes.
@@ -28,6 +29,7 @@ enum Record {
     Rule,
     Holds,
     Mutes,
+    DrState,
     /// Described field by field, as in the audit log.
     Fields(EventKind),
 }
@@ -41,6 +43,7 @@ impl Record {
             ["rules" | "rule_group" | "region_label", ..] => Record::Rule,
             ["health", HOLDS_RECORD] => Record::Holds,
             ["health", "mutes"] => Record::Mutes,
+            ["replication_mode", "dr-auto-sync"] => Record::DrState,
             ["member", _, "leader_priority" | "program_version"] => Record::Fields(EventKind::Member),
             ["config" | "service_middleware"]
             | ["config", "record"]
@@ -55,7 +58,9 @@ impl Record {
 pub async fn since(session: &LeaderSession, after: Revision) -> Result<(Vec<Event>, Revision), KvError> {
     let (kv, root) = (session.kv(), session.keys.root());
     let newest = kv.revision();
-    // A restored group has no history.
+    // A recovery or a switch copies the records of another group, which are no changes. It ends with this key.
+    let copied = kv.off_thread(|kv| kv.get(CLUSTER_ID)).await?.map_or(after, |found| found.mod_revision);
+    let after = after.max(copied);
     let mut watch =
         kv.watch(KeyRange::prefix(root.clone()), Some(after.min(newest).max(kv.compacted()).next()))?;
     let mut changes = Vec::new();
@@ -102,6 +107,12 @@ fn describe(
         let before = before.as_deref();
         match record {
             Record::Store => events.extend(store(decoded(before), decoded(after))),
+            // The first members come with the group, and after a recovery, that is the survivor.
+            Record::Member
+                if kv.range(&KeyRange::prefix(keys.members()), 1, Some(earlier))?.kvs.is_empty() => {}
+            Record::DrState => {
+                events.extend(dr_state::change(before, after).map(|it| event(EventKind::Dr, &it)));
+            }
             Record::Member => events.extend(member(decoded(before), decoded(after))),
             Record::Holds => events.extend(held(before, after, now_ms)),
             Record::Mutes => events.extend(muted(before, after)),

@@ -60,7 +60,10 @@ fn out_of_sync(status: &DrStatus) -> Option<Check> {
         one_sided(&status.census.only_in_dr, "has voters only in DR", "have voters only in DR"),
     ];
     let one_sided = one_sided.into_iter().flatten().map(|it| (it, steps::show_rules()));
-    let (reasons, next): (Vec<_>, Vec<_>) = lag(status).into_iter().chain(one_sided).unzip();
+    let lack =
+        status.last_sync.as_ref().map_or(String::new(), |time| format!("; DR may lack writes since {time}"));
+    let lag = lag(status).map(|(reason, step)| (reason + &lack, step));
+    let (reasons, next): (Vec<_>, Vec<_>) = lag.into_iter().chain(one_sided).unzip();
     Some(single(Code::DrOutOfSync, reasons.join("; "), next.into_iter().next()?))
 }
 

@@ -75,6 +75,7 @@ fn a_member() -> MemberRow {
         clock_ms: None,
         version: "0.1.0".into(),
         data_bytes: None,
+        free_bytes: None,
         last_heard_ms: None,
     }
 }

@@ -95,7 +95,7 @@ export interface CheckCause {
 }
 
 /** The kind of problem that a check found. */
-export type Code = "SECOND_GROUP" | "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "LEADER_CUT_OFF" | "HANDED_BACK" | "SWITCH_BLOCKED" | "TWO_ETCDS" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "DR_WRITES_BLOCKED" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "STORE_FULL" | "STORE_FLAPPING" | "HOLD_EXPIRING" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "TIKV_PD_INSTALLED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "QUOTA_EXCEEDED" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPLACEMENT_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "GC_STALLED" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "STORE_MAINTENANCE" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "STORE_SATURATED" | "GC_UNCONFIRMED" | "GC_HELD_BACK" | "RESOLVED_TS_STALLED" | "BACKUP_FAILING" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "TIMESTAMPS_PAUSED" | "LEADER_TRANSFER_FAILING" | "QUOTA_LOW" | "DNS_FAILING" | "MEMBER_VERSIONS" | "MEMBER_CONFIG" | "ENCRYPTION_PARTIAL" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
+export type Code = "SECOND_GROUP" | "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "LEADER_CUT_OFF" | "HANDED_BACK" | "SWITCH_BLOCKED" | "TWO_ETCDS" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "DR_WRITES_BLOCKED" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "STORE_FULL" | "STORE_FLAPPING" | "HOLD_EXPIRING" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "TIKV_PD_INSTALLED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "QUOTA_EXCEEDED" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPLACEMENT_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "GC_STALLED" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "STORE_MAINTENANCE" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "STORE_SATURATED" | "GC_UNCONFIRMED" | "GC_HELD_BACK" | "RESOLVED_TS_STALLED" | "BACKUP_FAILING" | "MEMBER_UNREACHABLE" | "MEMBER_LOW_SPACE" | "MEMBER_LAGGING" | "TIMESTAMPS_PAUSED" | "LEADER_TRANSFER_FAILING" | "QUOTA_LOW" | "DNS_FAILING" | "MEMBER_VERSIONS" | "MEMBER_CONFIG" | "ENCRYPTION_PARTIAL" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "CLIENTS_REJECTED" | "CALLS_UNSERVED" | "STORE_UNTESTED" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
 
 /** Something that happened in the cluster. */
 export interface Event {
@@ -116,7 +116,7 @@ export interface Event {
   text: string;
 }
 
-export type EventKind = "began" | "ended" | "leader" | "pause" | "member" | "store" | "config" | "operators" | "other";
+export type EventKind = "began" | "ended" | "leader" | "pause" | "member" | "store" | "config" | "dr" | "operators" | "other";
 
 export interface EventList {
   /** Time of the response, in ms since 1970. */
@@ -352,11 +352,13 @@ export interface MemberRow {
   clock_offset_ms: number | null;
   /** Size of its data directory in bytes, measured about once per minute. Null before the first measurement. */
   data_bytes: number | null;
+  /** Free space on the disk of its data directory, in bytes. Null if its version does not report it. */
+  free_bytes: number | null;
   /** Mean duration of a log sync in the last 30 s, in milliseconds. Null if there was none. */
   fsync_mean_ms: number | null;
   /** 99th percentile of the duration of a log sync in the last 30 s, in milliseconds. Null if there was none. */
   fsync_p99_ms: number | null;
-  /** Whether the member responds. Null if unknown. */
+  /** Whether the member responds and has the state of the group. Null if unknown. */
   healthy: boolean | null;
   /** The ID in decimal. */
   id: string;

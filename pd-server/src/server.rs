@@ -46,8 +46,12 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
     }
     let grpc = pd_grpc::api(&app);
     let http = pd_http::api(&app, Arc::clone(&grpc), &stop)?;
-    let gate =
-        Gate { access: app.access.clone(), middleware: app.middleware.clone(), audit: app.audit.clone() };
+    let gate = Gate {
+        access: app.access.clone(),
+        middleware: app.middleware.clone(),
+        audit: app.audit.clone(),
+        failed_calls: app.failed_calls.clone(),
+    };
     for socket in &listeners.sockets {
         info!(address = %socket.local_addr()?, "serving clients");
     }

@@ -54,6 +54,7 @@ function member(item) {
       fact("Log sync", () => sync(item.value)),
       fact("Clock", () => (item.value.name === members.value?.from ? "the reference" : orUnknown(item.value.clock_offset_ms, offset))),
       fact("Data", () => orUnknown(item.value.data_bytes, bytes, item.value.healthy ? "not measured yet" : UNKNOWN)),
+      fact("Disk free", () => orUnknown(item.value.free_bytes, bytes)),
       fact("Version", () => item.value.version || UNKNOWN),
     ),
   );

@@ -361,7 +361,7 @@ codes! {
     GcHeldBack, "GC_HELD_BACK", Attention, "Garbage collection is held back",
         "A transaction or a service, such as a backup or changefeed, still needs an old snapshot. Stores keep every version since then, so disks fill up and reads slow down.",
         "When that snapshot is older than 24 h, or when a GC record cannot be read.",
-        "Let the service catch up, or stop it. If it no longer exists, run `pd-ctl service-gc-safepoint delete NAME`. If the check names a TiDB key, write the correct value with `etcdctl put`.";
+        "Let the service catch up, or stop it. If it no longer exists, [delete its barrier](garbage-collection.md#unblock-garbage-collection) with the command that the check suggests. If the check names a TiDB key, write the correct value with `etcdctl put`.";
     ResolvedTsStalled, "RESOLVED_TS_STALLED", Attention, "Stale reads are stuck on {}",
         "A store's resolved timestamp has stopped advancing, so stale reads of recent data fail or go to the leader. An old lock or a stuck replica holds it back.",
         "When it is 2 h old on a connected store that leads Regions.",
@@ -373,7 +373,11 @@ codes! {
     MemberUnreachable, "MEMBER_UNREACHABLE", Attention, "{} is unreachable",
         "The leader receives no messages from a member, so one more failure may cost the group its quorum.",
         "After 1 s of silence.",
-        "Restart or replace the member before another one fails.";
+        "Restart the member before another one fails. If its machine or its data is lost for good, [replace it](members.md#replace-a-dead-member).";
+    MemberLowSpace, "MEMBER_LOW_SPACE", Attention, "{} is running low on disk space",
+        "A member's disk is on the way to `MEMBER_DISK_FULL`.",
+        "When less than 5 % of it is free, within 10 s. That limit is at least 128 MiB and at most 1 GiB.",
+        "Free space on the disk that holds its `--data-dir`, or enlarge it.";
     MemberLagging, "MEMBER_LAGGING", Attention, "{} is lagging",
         "A member responds, but its Raft log is far behind, has stopped growing or has lost entries. The code is also used for a member that waits for its disk and therefore avoids leadership.",
         "At 1,000 missing entries, after 10 s without progress, or when an entry has waited 1 s to be written or applied.",
@@ -430,6 +434,18 @@ codes! {
         "Timestamps are ahead of the leader's clock, because a clock ran ahead earlier. They still increase, but TiDB computes ages from them.",
         "When they are 10 s or more ahead.",
         "Check that the clock is correct now (NTP). Timestamps cannot go backwards, so wait until the time in the message, when the clock catches up.";
+    ClientsRejected, "CLIENTS_REJECTED", Attention, "PD rejects clients that lack a role",
+        "The leader keeps rejecting calls, because their certificate has no role or too low a role. If they come from stores, those only look as if they were down, and this check takes the severity of that outage.",
+        "From the third rejection of one call from one host, until 15 min after the last one.",
+        "If the client should have access, add its common name to [`security.roles`](security.md#roles) on each member, and restart one at a time. Otherwise stop it. Do not delete stores that PD rejects.";
+    CallsUnserved, "CALLS_UNSERVED", Attention, "Clients make calls that PD does not serve",
+        "Clients keep calling gRPC methods or API routes that this version does not know, usually because they are newer. Calls that tools make only to [probe for a feature](coverage.md) do not count. A follower only logs such calls.",
+        "From the third call of one method or route from one host, until 15 min after the last one.",
+        "Find the program on the named host, and look in its log for what fails. Upgrade pd-rs, or go back to the earlier version of that program.";
+    StoreUntested, "STORE_UNTESTED", Attention, "{} is newer than any tested release",
+        "A store runs a release of TiKV or TiFlash that was never tested with this version of pd-rs, so it may need something that PD lacks.",
+        "When its major and minor version are above 8.5.",
+        "Upgrade pd-rs. If you have tested this combination yourself, mute the check.";
     SettingsIgnored, "SETTINGS_IGNORED", Attention, "Some settings have no effect",
         "The group's configuration has settings that this version does not apply.",
         "Immediately.",

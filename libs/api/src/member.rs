@@ -76,7 +76,7 @@ pub struct MemberRow {
     pub role: MemberRole,
     /// URLs for clients.
     pub client_urls: Vec<String>,
-    /// Whether the member responds. Null if unknown.
+    /// Whether the member responds and has the state of the group. Null if unknown.
     pub healthy: Option<bool>,
     pub term: Option<u64>,
     /// Index of the last log entry that it applied.
@@ -98,6 +98,8 @@ pub struct MemberRow {
     /// Size of its data directory in bytes, measured about once per minute. Null before the first
     /// measurement.
     pub data_bytes: Option<u64>,
+    /// Free space on the disk of its data directory, in bytes. Null if its version does not report it.
+    pub free_bytes: Option<u64>,
     /// When it last responded, in ms since 1970.
     pub last_heard_ms: Option<u64>,
 }

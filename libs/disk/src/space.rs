@@ -11,7 +11,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
@@ -29,6 +29,11 @@ const FULL_BELOW: Free = Free { bytes: 16 << 20, files: 16 };
 /// Otherwise, the state would change back and forth.
 pub(crate) const ROOM_FROM: Free =
     Free { bytes: RESERVE_BYTES + 2 * FULL_BELOW.bytes, files: 4 * FULL_BELOW.files };
+/// Space is low below this share of the disk, within the two limits. A share alone would come too late on a
+/// small disk, and far too early on a large one.
+const LOW_BELOW_PERCENT: u64 = 5;
+const LOW_BELOW_BYTES_MIN: u64 = 2 * ROOM_FROM.bytes;
+const LOW_BELOW_BYTES_MAX: u64 = 1 << 30;
 /// Interval of the check. Even a program that writes 100 MB/s needs longer than this to fill the space below
 /// the threshold.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -45,6 +50,8 @@ pub struct Space {
     watched: Option<Watched>,
     is_full: AtomicBool,
     free: Mutex<Free>,
+    /// In bytes. 0 if nothing is watched.
+    low_below: AtomicU64,
     /// Number of writes that have found no room and are repeated.
     waiting: AtomicUsize,
     is_closed: AtomicBool,
@@ -128,6 +135,11 @@ impl Space {
         *self.free.lock()
     }
 
+    /// The free bytes, if so few are left that somebody should act before the disk is full.
+    pub fn low(&self) -> Option<u64> {
+        Some(self.free().bytes).filter(|free| *free < self.low_below.load(Ordering::Relaxed))
+    }
+
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
@@ -186,6 +198,8 @@ impl Space {
         let Ok(disk) = fstatvfs(&*reserve) else { return };
         let free = Free::of(&disk);
         *self.free.lock() = free;
+        let share = disk.f_blocks.saturating_mul(disk.f_frsize) / 100 * LOW_BELOW_PERCENT;
+        self.low_below.store(share.clamp(LOW_BELOW_BYTES_MIN, LOW_BELOW_BYTES_MAX), Ordering::Relaxed);
         let has_reserve = reserve.metadata().is_ok_and(|file| file.len() >= RESERVE_BYTES);
         let has_room = !free.is_below(ROOM_FROM) && self.waiting.load(Ordering::Relaxed) == 0;
         if has_reserve && free.is_below(FULL_BELOW) {

@@ -17,6 +17,7 @@ use pd_member::{Members, Membership};
 use pd_records::access::AccessControl;
 use pd_records::audit::AuditLog;
 use pd_records::config::{Config, ReplicatedConfig};
+use pd_records::failed_calls::FailedCalls;
 use pd_records::service_middleware::ServiceMiddleware;
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +41,7 @@ pub struct Owners {
     /// Checks the permissions of callers.
     pub access: AccessControl,
     pub audit: AuditLog,
+    pub failed_calls: FailedCalls,
     pub hot_history: HotHistory,
     /// Limits of single calls.
     pub middleware: ServiceMiddleware,
@@ -58,7 +60,13 @@ impl AppState {
         let middleware = ServiceMiddleware::new(pd.kv.clone(), audit.clone());
         let leaders = Leaders::follow(&pd, stop.clone());
         let tables = TableNames::new(pd.kv.clone(), &pd.config.tls);
-        let health_monitor = Arc::new(HealthMonitor::new(Arc::clone(&pd), sessions.clone(), tables.clone()));
+        let failed_calls = FailedCalls::default();
+        let health_monitor = Arc::new(HealthMonitor::new(
+            Arc::clone(&pd),
+            sessions.clone(),
+            tables.clone(),
+            failed_calls.clone(),
+        ));
 
         let state = Self(Arc::new(Owners {
             pd,
@@ -69,6 +77,7 @@ impl AppState {
             tables,
             access,
             audit,
+            failed_calls,
             hot_history,
             middleware,
         }));

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -12,17 +13,19 @@ use pd_limits::{CallPermit, ClientLimited, READ_REQUESTS_PER_HTTP, cut};
 use pd_records::access::{self, AccessControl, AccessError, Caller, Need};
 use pd_records::audit::{AuditLog, AuditedRequest};
 use pd_records::author::Author;
+use pd_records::failed_calls::{CallFailure, FailedCall, FailedCalls};
 use pd_records::service_middleware::ServiceMiddleware;
 
 use crate::context::{Admitted, Connection, RequestContext};
 use crate::tasks::CallTask;
-use crate::{Audit, Cost, Endpoint, Front, Policy};
+use crate::{Audit, Cost, Endpoint, Front, Policy, log_rejection};
 
 /// The parts of admission that depend on the replicated state.
 pub struct Gate {
     pub access: AccessControl,
     pub middleware: ServiceMiddleware,
     pub audit: AuditLog,
+    pub failed_calls: FailedCalls,
 }
 
 /// Why a request was not admitted.
@@ -53,7 +56,7 @@ impl Front {
         let mut admitted = Admitted::new(endpoint.policy(), connection, task);
         let Some(gate) = &self.gate else { return Ok((admitted.into(), None)) };
 
-        admitted.caller = gate.identify(admitted.policy, head, &admitted.connection).await?;
+        admitted.caller = gate.identify(endpoint, head, &admitted.connection).await?;
         if admitted.caller.as_ref().is_some_and(Caller::is_reader) && admitted.policy.cost != Cost::Timestamp
         {
             let limits = self.limits.of_readers();
@@ -65,6 +68,10 @@ impl Front {
         }
         let permit =
             endpoint.name().map_or(Ok(None), |name| gate.middleware.admit(name)).map_err(over_limit)?;
+        if let Some(name) = endpoint.missing() {
+            log_rejection(name, Some(admitted.connection.client.address()), "this version does not serve it");
+            gate.note_failure(name, &admitted.connection, CallFailure::Unserved);
+        }
         gate.begin_audit(endpoint, head, &mut admitted);
         Ok((admitted.into(), permit))
     }
@@ -74,10 +81,11 @@ impl Gate {
     /// Returns the caller, or `None` if the request is open to everybody and will stay so.
     async fn identify(
         &self,
-        policy: Policy,
+        endpoint: &dyn Endpoint,
         head: &Parts,
         connection: &Connection,
     ) -> Result<Option<Caller>, Rejection> {
+        let policy = endpoint.policy();
         let need = self.access.need(policy.need, policy.need_without_roles);
         if need == Need::Nothing {
             return Ok((policy.need_without_roles != Need::Nothing).then(|| self.access.admit_while_open()));
@@ -87,10 +95,22 @@ impl Gate {
         let caller = Box::pin(self.access.admit(certificate.as_deref(), need, &head.headers, client)).await;
         let caller = caller.map_err(|error| {
             access::log_refusal(Some(client.address()), &cut(head.uri.path()), &error);
+            if let (AccessError::Denied { certificate: Some(certificate), .. }, Some(name)) =
+                (&error, endpoint.name())
+                && self.access.has_roles()
+            {
+                let failure = CallFailure::LacksRole { certificate: certificate.clone(), role: need.role() };
+                self.note_failure(name, connection, failure);
+            }
             Rejection::Access { error, has_users: self.access.users().enabled }
         })?;
         client.identify(caller.is_reader()).map_err(over_limit)?;
         Ok(Some(caller))
+    }
+
+    fn note_failure(&self, name: &str, connection: &Connection, failure: CallFailure) {
+        let call = FailedCall { name: name.to_owned(), host: connection.remote.ip().to_canonical(), failure };
+        self.failed_calls.note(call, Instant::now());
     }
 
     fn begin_audit(&self, endpoint: &dyn Endpoint, head: &Parts, admitted: &mut Admitted) {

@@ -45,6 +45,11 @@ pub trait Endpoint: Send + Sync {
     /// `GET /pd/api/v1/store/{id}`. `None` for an unknown path.
     fn name(&self) -> Option<&str>;
 
+    /// The name of an unknown method or route that a client probably needs, unlike one that it only probes.
+    fn missing(&self) -> Option<&str> {
+        None
+    }
+
     /// Responds to a request that was not admitted.
     fn reject(&self, request: &Request<Body>, rejection: &Rejection) -> Response<Body>;
 

@@ -39,7 +39,7 @@ pub use directory::discovery::MemberRefused;
 pub use directory::member_directory::MemberDirectory;
 pub use directory::members::Members;
 pub use directory::membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
-pub use directory::ping::responds;
+pub use directory::ping::{PING_EMPTY, PING_HEADER, Presence, presence};
 pub use directory::stray_tikv_pd::watch_program;
 pub use directory::wrong_url::WrongUrl;
 pub use listen::bind;
@@ -94,6 +94,8 @@ pub struct MemberState {
     /// Whether the leader has received a message from it within the last second. `None` if the queried member
     /// is not the leader.
     pub healthy: Option<bool>,
+    /// It was last seen with a data directory that lacks the state of the group. It is then not healthy.
+    pub is_empty: bool,
     /// Milliseconds since the leader last received a message from it. 0 for the leader itself, `None` if the
     /// queried member is not the leader.
     pub silent_ms: Option<u64>,

@@ -150,6 +150,7 @@ impl Pd {
         waiting: &Waiting,
     ) -> Result<(Self, Origin), StartError> {
         if !config.join.is_empty() && DataDir::is_new(&config.data_dir) {
+            waiting.set_empty();
             look_before_joining(&config.tls, &config.join, waiting).await?;
         }
         if DataDir::is_new(&config.data_dir) {

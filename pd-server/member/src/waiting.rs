@@ -2,6 +2,8 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
@@ -10,6 +12,7 @@ use parking_lot::Mutex;
 #[derive(Clone)]
 pub struct Waiting {
     text: Arc<Mutex<String>>,
+    is_empty: Arc<AtomicBool>,
     /// The member starts in the place of one of tikv/pd. Deployment tools must not stop the next member
     /// before it serves.
     pub replaces_tikv_pd: bool,
@@ -17,7 +20,11 @@ pub struct Waiting {
 
 impl Default for Waiting {
     fn default() -> Self {
-        Self { text: Arc::new(Mutex::new("starting".into())), replaces_tikv_pd: false }
+        Self {
+            text: Arc::new(Mutex::new("starting".into())),
+            is_empty: Arc::default(),
+            replaces_tikv_pd: false,
+        }
     }
 }
 
@@ -35,6 +42,15 @@ impl Waiting {
             text.push_str(&reason);
         }
         *self.text.lock() = text;
+    }
+
+    pub(crate) fn set_empty(&self) {
+        self.is_empty.store(true, Relaxed);
+    }
+
+    /// Whether the member has found that its data directory has no state of a group.
+    pub fn is_empty(&self) -> bool {
+        self.is_empty.load(Relaxed)
     }
 
     /// Shortens the error of another member. One that waits too says why, so two of them would quote each

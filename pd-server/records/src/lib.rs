@@ -9,6 +9,7 @@ pub mod address;
 pub mod audit;
 pub mod author;
 pub mod config;
+pub mod failed_calls;
 pub mod gc;
 pub mod ids;
 pub mod keyspaces;

@@ -38,6 +38,7 @@ mod time_limits;
 mod timestamps;
 mod tools;
 mod unknown_entries;
+mod unserved_calls;
 mod users;
 mod watch_progress;
 mod witnesses;

@@ -28,6 +28,13 @@ async fn a_leader_with_a_full_disk_gives_up_leadership_and_follows_again_once_th
     let mut clients = TimestampClients::start(&cluster, 4).await?;
     clients.further(100).await?;
 
+    // A follower's disk is reported long before it is full.
+    let (low, url) = ((full + 1) % 3, format!("{}/pd/api/v2/health", cluster.members()[full].client_url()));
+    ensure!(!web::get_json(&url).await?.to_string().contains("MEMBER_LOW_SPACE"), "a small disk is not low");
+    std::fs::write(cluster.members()[low].data().join("other"), vec![1; 120 << 20])?;
+    let text = format!("the disk of {} has only", cluster.members()[low].name());
+    crate::survivor::until(&cluster.members()[full], "status --all", &text).await?;
+
     disks[full].fill()?;
     let filled = Instant::now();
     let next = eventually("another member leads", TIMEOUT, async || {

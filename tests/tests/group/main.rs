@@ -7,6 +7,7 @@ mod bad_days;
 mod bad_starts;
 mod client_library;
 mod deployment_tools;
+mod empty_members;
 mod encryption;
 mod full_disk;
 mod gc_after_recovery;

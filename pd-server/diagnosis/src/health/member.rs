@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use futures::future::join_all;
 use pd_kv::PD_GROUP;
@@ -9,14 +10,14 @@ use pd_kv::keys::Keys;
 use pd_kv::state::Phase;
 use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
-use pd_member::{MemberId, MemberState, responds};
+use pd_member::{MemberId, MemberState, Presence, presence};
 use pd_records::gc::{self, GcBarrier};
 use tls::Tls;
 
 use super::maintenance::HoldsInForce;
 use super::parts::{Installation, MemberPart};
 use super::security::MemberSecurity;
-use super::{HealthMonitor, WAIT_MAX};
+use super::{HealthMonitor, WAIT_MAX, callers};
 
 /// The first client URL without its scheme.
 fn address(client_urls: &[String]) -> String {
@@ -72,8 +73,14 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
             stray_tikv_pd: it.stray_tikv_pd,
             backup_problem: it.backup_problem,
             encrypts: it.encrypts,
+            low_space: it.low_space,
         };
         installations.insert(it.name, installation);
+    }
+
+    let mut failed_calls = monitor.failed_calls.repeated(Instant::now());
+    if let Some(cluster) = monitor.sessions.current().and_then(|session| session.cluster().ok()) {
+        callers::recognize_stores(&mut failed_calls, &cluster, now_ms());
     }
 
     // Reads the clock only once, so that the reported time at which the clock catches up with the timestamps
@@ -123,6 +130,8 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
             Phase::Serving | Phase::OldEtcdServes => None,
         },
         switch,
+        rejected_store_hosts: callers::rejected_store_hosts(&failed_calls),
+        failed_calls,
     }
 }
 
@@ -148,7 +157,9 @@ async fn unconfirmed_barrier(pd: &Pd, cluster_id: Option<u64>) -> Option<GcBarri
 /// need attention, and which ones only wait for them.
 async fn ask_whether_they_run(tls: &Tls, others: &mut [MemberState]) {
     let ask = async |other: &mut MemberState| {
-        other.healthy = Some(responds(tls, &other.member.client_urls, WAIT_MAX).await);
+        let found = presence(tls, &other.member, WAIT_MAX).await;
+        other.healthy = Some(found == Presence::Runs);
+        other.is_empty = found == Presence::Empty;
     };
     join_all(others.iter_mut().map(ask)).await;
 }

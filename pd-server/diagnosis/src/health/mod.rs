@@ -5,6 +5,7 @@
 
 mod availability;
 mod broken_links;
+mod callers;
 mod causes;
 mod constructors;
 mod describe;
@@ -19,7 +20,10 @@ mod installation;
 mod loss;
 mod maintenance;
 mod member;
+mod member_disks;
 pub mod mutes;
+mod no_leader;
+mod other_members;
 mod parts;
 mod pauses;
 mod quota;
@@ -33,6 +37,7 @@ mod status;
 mod steps;
 mod switch;
 mod unreached_stores;
+mod untested_stores;
 pub mod why;
 mod work;
 
@@ -53,6 +58,7 @@ use pd_kv::keys::Keys;
 use pd_kv::term::Term;
 use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
+use pd_records::failed_calls::FailedCalls;
 use scheduler::{KeyMap, MapRequest, Planner, RegionId, Serving, Survey, SurveyInput};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -90,6 +96,7 @@ pub struct HealthMonitor {
     pub(crate) pd: Arc<Pd>,
     sessions: LeaderSessions,
     tables: TableNames,
+    failed_calls: FailedCalls,
     /// When the group lost its leader, in ms since 1970. 0 while there is one.
     no_leader_since_ms: AtomicU64,
     /// True once this member has seen that the cluster is bootstrapped.
@@ -164,9 +171,10 @@ pub fn counts(health: &Health) -> impl Iterator<Item = (Code, Severity, u64)> + 
 }
 
 impl HealthMonitor {
-    pub fn new(pd: Arc<Pd>, sessions: LeaderSessions, tables: TableNames) -> Self {
+    pub fn new(pd: Arc<Pd>, sessions: LeaderSessions, tables: TableNames, failed_calls: FailedCalls) -> Self {
         Self {
             tables,
+            failed_calls,
             pd,
             sessions,
             no_leader_since_ms: AtomicU64::default(),
@@ -449,6 +457,7 @@ impl HealthMonitor {
             dr_status: cluster.dr_status(),
             is_recovering: cluster.is_recovering(),
             filling: filling_stores::find(&cluster),
+            untested: untested_stores::find(&cluster),
             // A shadow moves nothing itself.
             work: if self.pd.shadow.is_some() { Vec::new() } else { work },
             ..part

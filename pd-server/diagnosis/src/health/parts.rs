@@ -1,7 +1,8 @@
 //! The input of the health status: what the leader knows about the cluster, and what this member knows about
 //! the members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::{HandedBack, ShadowState};
@@ -10,6 +11,7 @@ use pd_member::availability::{CutOff, FailedTransfers};
 use pd_member::migration::Progress;
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
+use pd_records::failed_calls::RepeatedCall;
 use pd_records::gc::GcBarrier;
 use scheduler::{ClusterHealth, Time};
 
@@ -43,6 +45,8 @@ pub struct ClusterPart {
     pub is_recovering: bool,
     /// Stores whose disks will soon be full, with the seconds left.
     pub filling: Vec<(u64, u64)>,
+    /// Stores that are newer than any tested release, with their versions.
+    pub untested: Vec<(u64, String)>,
     /// The resolved timestamps of the connected stores.
     pub resolved: Vec<(u64, u64)>,
     pub work: Vec<api::Work>,
@@ -126,6 +130,11 @@ pub struct MemberPart {
     /// Set once this group has stopped for good.
     pub handed_back: Option<Arc<HandedBack>>,
     pub switch: Progress,
+    /// The calls that keep failing at this member.
+    pub failed_calls: Vec<RepeatedCall>,
+    /// The hosts of the stores that this member has rejected within the last minute, because their certificates
+    /// lack the role. Such stores run, although they send no heartbeats.
+    pub rejected_store_hosts: BTreeSet<IpAddr>,
 }
 
 /// What a member says about its host. An empty text means that there is no such problem.
@@ -135,4 +144,6 @@ pub struct Installation {
     pub stray_tikv_pd: String,
     pub backup_problem: String,
     pub encrypts: bool,
+    /// The free bytes on its disk, if they are few.
+    pub low_space: Option<u64>,
 }

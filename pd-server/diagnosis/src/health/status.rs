@@ -1,23 +1,24 @@
 //! Computes the health status. This is a pure function of what the leader knows about the cluster, and what
 //! this member knows about the members.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use api::{Check, Code, Health, ReportProgress, Severity, ShadowState, Step, Subject};
-use input::number_text::{bytes, count, duration};
+use input::number_text::{count, duration};
 use pd_member::{MemberState, WrongUrl};
 use scheduler::{ClusterHealth, DrState, FindingKind, Survives};
 
-use super::constructors::{bare, is_plain, of_members, single};
+use super::constructors::{bare, of_members, single};
+use super::other_members::{self, is_loopback, spare_voters};
 use super::parts::{ClusterPart, MemberPart};
 use super::{
-    availability, broken_links, dr_auto_sync, failed_tombstones, filling_stores, findings, garbage,
-    headlines, installation, maintenance, mutes, replacements, resolved_ts, schedule_denied, security, steps,
-    switch, unreached_stores,
+    availability, broken_links, callers, dr_auto_sync, failed_tombstones, filling_stores, findings, garbage,
+    headlines, installation, maintenance, member_disks, mutes, no_leader, replacements, resolved_ts,
+    schedule_denied, security, steps, switch, unreached_stores, untested_stores,
 };
 
+#[cfg(test)]
+mod member_tests;
 #[cfg(test)]
 mod next_tests;
 #[cfg(test)]
@@ -25,21 +26,12 @@ mod tests;
 
 /// The end of the year 9999, the last time that can be formatted.
 const LAST_MOMENT: Duration = Duration::from_secs(253_402_300_799);
-/// A member that lacks this many entries of the log is reported. A busy group writes fewer in a second.
-const LAG_ENTRIES_MAX: u64 = 1_000;
-/// A connected member that accepts no entries for this time is reported. It is as long as hundreds of
-/// heartbeats.
-const STUCK_MS_MAX: u64 = 10_000;
-/// Most voters that a sentence names with their URLs.
-const VOTERS_NAMED_MAX: usize = 6;
 /// Timestamps that are this far ahead of the clock are reported. A new leader starts up to 3 s ahead.
 const TIMESTAMPS_AHEAD_MS_MIN: u64 = 10_000;
 /// Most settings that a sentence names with their values. Also the most commands that undo them.
 const SETTINGS_NAMED_MAX: usize = 5;
 /// Smaller differences between clocks are normal.
 const CLOCK_MS_MIN: u64 = 1;
-/// A leader without timestamps for this time is not just new, and a restart is suggested.
-const NO_TIMESTAMPS_MS_MAX: u64 = 30_000;
 
 /// A shadow that cannot read tikv/pd is reported once its data has this age. A change of tikv/pd's leader
 /// takes less.
@@ -56,7 +48,9 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     if let Some(stopped) = switch::stopped(member.handed_back.as_deref(), &member.switch) {
         found = vec![stopped];
     }
-    found.sort_by_key(|check| (check.severity, member.holds.is_planned(check), check.code));
+    found.sort_by_key(|check| {
+        (check.severity, !callers::explains_outage(check), member.holds.is_planned(check), check.code)
+    });
 
     let health = Health {
         verdict: Severity::Ok,
@@ -90,7 +84,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
 }
 
 fn all_checks(cluster: Option<&ClusterPart>, member: &MemberPart) -> Vec<Check> {
-    let mut found = lead(member);
+    let mut found = no_leader::checks(member);
     found.extend(begun(member));
     found.extend(stuck(cluster, member));
 
@@ -107,12 +101,13 @@ fn all_checks(cluster: Option<&ClusterPart>, member: &MemberPart) -> Vec<Check> 
     if member.serves {
         found.extend(second_group(member));
         found.extend(member.unconfirmed_barrier.as_ref().map(garbage::unconfirmed));
-        found.extend(others(member));
+        found.extend(other_members::checks(member));
         found.extend(timestamps(member));
         found.extend(availability::paused(member));
         found.extend(availability::failed_transfers(member));
         found.extend(super::quota::check(member));
         found.extend(settings(member));
+        found.extend(callers::checks(member, &found));
         found.extend(garbage::checks(member.gc_need.as_ref(), member.standing_safe_point, member.as_of_ms));
     } else if found.is_empty() {
         let leader = member.leader.as_deref().unwrap_or("the leader");
@@ -121,8 +116,8 @@ fn all_checks(cluster: Option<&ClusterPart>, member: &MemberPart) -> Vec<Check> 
         found.push(single(Code::OneMembersView, summary, steps::ping_members()));
     }
 
-    found.extend(stalled(member));
-    found.extend(full_disks(member));
+    found.extend(other_members::stalled(member));
+    found.extend(member_disks::checks(member));
     found.extend(wrong_urls(member));
     found.extend(availability::dns(member));
     found.extend(security::checks(&member.security));
@@ -149,6 +144,7 @@ fn add_cluster_checks(found: &mut Vec<Check>, cluster: &ClusterPart, member: &Me
     found.extend(replacement);
     found.extend(broken_links::checks(&cluster.partition, member.as_of_ms));
     found.extend(filling_stores::check(&cluster.filling));
+    found.extend(untested_stores::check(&cluster.untested));
     found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));
 
     maintenance::apply(found, &member.holds, member.as_of_ms);
@@ -185,13 +181,6 @@ fn survives(cluster: &ClusterPart, member: &MemberPart) -> Option<String> {
     Some(format!("the loss of any one {domain}{members}{pause}"))
 }
 
-/// How many more voters may fail, as their leader sees it.
-fn spare_voters(leader: &MemberPart) -> usize {
-    let others = || leader.others.iter().filter(|it| it.votes());
-    let failed = others().filter(|it| it.healthy == Some(false) || it.disk_full || it.lost_entries);
-    (others().count() / 2).saturating_sub(failed.count())
-}
-
 fn second_group(member: &MemberPart) -> Option<Check> {
     let url = member.second_group.as_ref()?;
     let summary = format!("a member of another group responds at {url} with this cluster's ID");
@@ -214,75 +203,6 @@ fn outdated_shadow(member: &MemberPart) -> Option<Check> {
         Step::command(format!("pd-ctl -u {of} -o table health"), "show whether that PD responds"),
     );
     Some(Check { since_ms: Some(*read_ms), oldest_ms: Some(age_ms), ..check })
-}
-
-fn lead(member: &MemberPart) -> Vec<Check> {
-    let since_ms = member.no_leader_since_ms;
-    let for_ms = since_ms.map(|since| member.as_of_ms.saturating_sub(since));
-    let reported = for_ms.map_or(String::new(), |ms| format!(" for {}", duration(ms)));
-    // Suggests only a command that works without a leader.
-    let mut steps = vec![steps::ping_members()];
-    let majority = majority(member).map_or(String::new(), |reported| format!("; {reported}"));
-    let (code, summary) = if member.leader.is_none() {
-        let name = &member.name;
-        let votes = match member.unanswered_elections {
-            0 => String::new(),
-            some => format!(
-                "; no votes came in time in {}, so it now waits longer for slow disks",
-                count(some.into(), "election")
-            ),
-        };
-        let summary = format!(
-            "{name} has seen no leader{reported}, so timestamps and scheduling have stopped{votes}{majority}"
-        );
-        (Code::NoLeader, summary)
-    } else if member.leading && !member.serves {
-        // Suggests a restart, because a leader that does not serve cannot resign.
-        if for_ms.is_some_and(|ms| ms >= NO_TIMESTAMPS_MS_MAX) {
-            steps.push(restart(member));
-        }
-        let summary =
-            format!("{} is the leader but has served no timestamps{reported}{majority}", member.name);
-        (Code::NoTimestamps, summary)
-    } else {
-        return Vec::new();
-    };
-    let outlook = (code == Code::NoLeader && may_continue_alone(member)).then(|| {
-        format!("if those members are lost for good, restart only {} with --force-new-cluster, which keeps its state", member.name)
-    });
-    vec![Check { count: 1, since_ms, oldest_ms: for_ms, steps, outlook, ..bare(code, summary) }]
-}
-
-/// Whether this member has a cluster, and too few voters respond for an election.
-fn may_continue_alone(member: &MemberPart) -> bool {
-    let others = || member.others.iter().filter(|it| it.votes());
-    let silent = others().filter(|it| it.healthy == Some(false)).count();
-    let voters = others().count() + usize::from(!member.is_learner);
-    2 * silent >= voters && member.bootstrapped == Some(true) && member.switch.unreplaced.is_empty()
-}
-
-/// Names the voters that must run before a leader can be elected: the silent ones if they are known, or else
-/// all others.
-fn majority(member: &MemberPart) -> Option<String> {
-    let voters: Vec<&MemberState> = member.others.iter().filter(|o| o.votes()).collect();
-    let silent: Vec<&MemberState> = voters.iter().copied().filter(|o| o.healthy == Some(false)).collect();
-    let named = if silent.is_empty() { &voters } else { &silent };
-    let place = |o: &&MemberState| match o.member.peer_urls.first() {
-        None => o.member.name.clone(),
-        Some(url) => format!("{} ({url})", o.member.name),
-    };
-    let places = named.iter().take(VOTERS_NAMED_MAX).map(place).collect::<Vec<_>>().join(", ");
-    match voters.len() + usize::from(!member.is_learner) {
-        _ if voters.is_empty() => None,
-        1 => Some(format!(
-            "the only voter must be running, so check {places}. If it is lost, {}",
-            switch::without_the_voter(&member.switch)
-        )),
-        all => Some(format!(
-            "{} of {all} voters must be running and able to reach each other, so check {places}",
-            all / 2 + 1
-        )),
-    }
 }
 
 fn begun(member: &MemberPart) -> Option<Check> {
@@ -320,12 +240,6 @@ fn begun(member: &MemberPart) -> Option<Check> {
     ))
 }
 
-fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
-    bare == "localhost" || bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
 fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
     let stuck_ms = member.planner_stuck_ms?;
     let old = cluster.map_or("there is no data about regions and stores".to_owned(), |part| {
@@ -335,7 +249,7 @@ fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
     // In a group with one voter, no other member can become leader.
     let step = match member.others.iter().any(MemberState::votes) {
         true => Step::command("pd-ctl member leader resign", "let another member lead"),
-        false => restart(member),
+        false => no_leader::restart(member),
     };
     let waited = duration(stuck_ms);
     let summary = format!("the planner of {} has not responded for {waited}, so {old}", member.name);
@@ -347,10 +261,6 @@ fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
         steps: vec![step],
         ..bare(Code::PlannerStuck, summary)
     })
-}
-
-fn restart(member: &MemberPart) -> Step {
-    Step::words(format!("restart pd-server on {}", member.name))
 }
 
 fn learning(cluster: &ClusterPart) -> Option<Check> {
@@ -371,144 +281,6 @@ fn learning(cluster: &ClusterPart) -> Option<Check> {
         steps: vec![steps::show_stores()],
         ..bare(Code::Learning, summary)
     })
-}
-
-/// Checks of the other members that only the leader can make.
-fn others(member: &MemberPart) -> Vec<Check> {
-    let mut found = Vec::new();
-    let silent: Vec<&MemberState> = member.others.iter().filter(|o| o.healthy == Some(false)).collect();
-    let longest_ms = silent.iter().filter_map(|o| o.silent_ms).max();
-    let spare = spare_voters(member);
-    found.extend(
-        about(&silent, Code::MemberUnreachable, |names| {
-            let verb = if silent.len() == 1 { "is" } else { "are" };
-            format!(
-                "{names} {verb} disconnected from the leader; the group tolerates {}",
-                count(spare as u64, "more failure")
-            )
-        })
-        .map(|check| Check {
-            since_ms: longest_ms.map(|ms| member.as_of_ms.saturating_sub(ms)),
-            oldest_ms: longest_ms,
-            ..check
-        }),
-    );
-    found.extend(lagging(member));
-    found.extend(even(member));
-    let differing: Vec<&MemberState> = member
-        .others
-        .iter()
-        .filter(|o| !o.member.program_version.is_empty() && o.member.program_version != member.version)
-        .collect();
-    let versions = about(&differing, Code::MemberVersions, |names| {
-        let versions: BTreeSet<&str> = differing.iter().map(|o| o.member.program_version.as_str()).collect();
-        let versions = versions.into_iter().collect::<Vec<_>>().join(", ");
-        let runs = if differing.len() == 1 { "runs" } else { "run" };
-        format!("{names} {runs} a different version ({versions}) than {} ({})", member.name, member.version)
-    });
-    found.extend(versions);
-    found
-}
-
-/// Members that respond but do not follow the log.
-fn lagging(member: &MemberPart) -> Option<Check> {
-    let is_stuck = |o: &MemberState| o.stuck_ms.is_some_and(|ms| ms >= STUCK_MS_MAX);
-    let is_far = |o: &MemberState| o.lag_entries.is_some_and(|lag| lag >= LAG_ENTRIES_MAX);
-    let is_lagging = |o: &MemberState| o.healthy == Some(true) && (is_far(o) || is_stuck(o));
-    let lagging: Vec<&MemberState> =
-        member.others.iter().filter(|o| o.lost_entries || is_lagging(o)).collect();
-    let how = |o: &&MemberState| {
-        let name = &o.member.name;
-        if o.lost_entries {
-            return format!("{name} has lost entries that it had acknowledged and must be replaced");
-        }
-        let lacks = match o.lag_entries {
-            Some(lag) => format!("{name} is {} behind the leader's log", count(lag, "entry")),
-            None => format!("{name} follows no leader"),
-        };
-        match o.stuck_ms.filter(|_| is_stuck(o)) {
-            Some(ms) => format!("{lacks} and has accepted none for {}", duration(ms)),
-            None => format!("{lacks}, and the limit is {LAG_ENTRIES_MAX}"),
-        }
-    };
-    let reported = lagging.iter().map(how).collect::<Vec<_>>().join("; ");
-    let mut check = about(&lagging, Code::MemberLagging, |_| reported)?;
-    // Only a member that has lost entries must be replaced. The others catch up by themselves.
-    let replaced = lagging.iter().filter(|o| o.lost_entries && is_plain(&o.member.name));
-    check.steps.extend(replaced.map(|o| {
-        Step::command(format!("pd-ctl member delete name {}", o.member.name), "remove that member")
-            .irreversible_if("you then rejoin it with an empty directory")
-    }));
-    Some(check)
-}
-
-/// Members that respond, but wait for their log or their state machine.
-fn stalled(member: &MemberPart) -> Option<Check> {
-    let names = &member.stalled;
-    let how = |name| format!("the disk of {name} is slow or hanging: its writes have waited more than 1 s");
-    let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
-    of_members(Code::MemberLagging, summary, names, steps::show_members())
-}
-
-/// An even number of members tolerates no more failures than one member less.
-fn even(member: &MemberPart) -> Option<Check> {
-    let members = 1 + member.others.len();
-    if !members.is_multiple_of(2) || !member.switch.unreplaced.is_empty() {
-        return None;
-    }
-    let learners: Vec<&str> =
-        member.others.iter().filter(|o| !o.votes()).map(|o| o.member.name.as_str()).collect();
-    let voters = members - learners.len();
-    let failures = count((voters.saturating_sub(1) / 2) as u64, "failure");
-    let mut summary = format!("the group has {} and tolerates {failures}", count(voters as u64, "voter"));
-    if !learners.is_empty() {
-        summary.push_str(&format!("; {} stays a learner until another member joins", learners.join(", ")));
-    }
-    // Other machines cannot reach a member with the default URLs. On this machine, the default ports are in
-    // use.
-    let (client, peer) = match is_loopback(&member.address) {
-        true => ("127.0.0.1:3379", "127.0.0.1:3380"),
-        false => ("HOST:2379", "HOST:2380"),
-    };
-    // With TLS, the command also needs the certificates, which are in the configuration of the other members.
-    let (scheme, config) = if member.uses_tls { ("https", " --config pd.toml") } else { ("http", "") };
-    let command = format!(
-        "pd-server --name NAME --data-dir DIR --client-urls {scheme}://{client} --peer-urls {scheme}://{peer} --join {scheme}://{}{config}",
-        member.address
-    );
-    Some(single(Code::MembersEven, summary, Step::command(command, "add a member")))
-}
-
-fn about(members: &[&MemberState], code: Code, summary: impl FnOnce(String) -> String) -> Option<Check> {
-    let names: Vec<String> = members.iter().map(|other| other.member.name.clone()).collect();
-    of_members(code, summary(names.join(", ")), &names, steps::show_members())
-}
-
-/// Members with a full disk. Only for itself does this member know the directory.
-fn full_disks(member: &MemberPart) -> Option<Check> {
-    let own =
-        member.disk.as_ref().map(|disk| format!("the disk of {} is full: {}", member.name, shortage(disk)));
-    let full: Vec<&MemberState> = member.others.iter().filter(|other| other.disk_full).collect();
-    let others = full.iter().map(|other| format!("the disk of {} is full", other.member.name));
-    let summary = own.iter().cloned().chain(others).collect::<Vec<_>>().join("; ");
-    let names = own.iter().map(|_| &member.name).chain(full.iter().map(|other| &other.member.name));
-    let step = member.disk.as_ref().map_or_else(steps::show_members, |disk| {
-        let shown = if disk.free.files < disk.needed.files { "-i" } else { "-h" };
-        Step::command(format!("df {shown} {}", disk.directory.display()), "show what is free")
-    });
-    of_members(Code::MemberDiskFull, summary, names, step)
-}
-
-/// Says what is missing on a full disk.
-fn shortage(disk: &disk::Full) -> String {
-    let (directory, free, needed) = (disk.directory.display(), disk.free, disk.needed);
-    if free.bytes < needed.bytes {
-        format!("{} are free in {directory}, but {} are needed", bytes(free.bytes), bytes(needed.bytes))
-    } else if free.files < needed.files {
-        format!("{} inodes are free in {directory}, but {} are needed", free.files, needed.files)
-    } else {
-        format!("a write ran out of space in {directory}, perhaps because of a quota")
-    }
 }
 
 /// Timestamps never go back. After a clock was ahead, they stay ahead until the clock has caught up.

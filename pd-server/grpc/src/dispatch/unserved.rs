@@ -19,6 +19,21 @@ use crate::etcd::errors;
 /// configuration.
 const RAFT_SERVICE: &str = "/raftcore.Raft/";
 const WRONG_URL: &str = "this is a client URL, and members find each other at peer URLs";
+/// The beginnings of the calls that are left out on purpose. Clients try them and do without.
+const PROBED: [&str; 12] = [
+    "grpc.",
+    "raftcore.",
+    "memberpb.",
+    "tsopb.",
+    "schedulingpb.",
+    "routerpb.",
+    "keyspacepb.Namespace/",
+    "keyspacepb.Keyspace/LookupKeyspace",
+    "pdpb.PD/SyncRegions",
+    "pdpb.PD/SyncMaxTS",
+    "pdpb.PD/GetDCLocationInfo",
+    "pdpb.PD/WatchGCSafePointV2",
+];
 
 /// Rejects every call while this member is `waiting` for its group, as tikv/pd does while it starts.
 pub fn api_before_start(waiting: Waiting) -> Arc<dyn Api> {
@@ -74,6 +89,7 @@ pub fn require_grpc(request: &Request<Body>) -> Result<(), Box<Response<Body>>> 
 pub struct UnknownRpc {
     policy: Policy,
     reason: String,
+    missing: Option<String>,
 }
 
 impl UnknownRpc {
@@ -94,7 +110,8 @@ impl UnknownRpc {
             Some(OpenKeys) => policy.of_meta_storage(),
             Some(_) => policy.of_etcd(),
         };
-        Self { policy, reason }
+        let is_probed = PROBED.iter().any(|start| path.starts_with(start));
+        Self { policy, reason, missing: (!is_probed).then(|| path.to_owned()) }
     }
 }
 
@@ -105,6 +122,10 @@ impl Endpoint for UnknownRpc {
 
     fn name(&self) -> Option<&str> {
         None
+    }
+
+    fn missing(&self) -> Option<&str> {
+        self.missing.as_deref()
     }
 
     fn reject(&self, _: &Request<Body>, rejection: &Rejection) -> Response<Body> {

@@ -32,7 +32,7 @@ pub fn own(app: &AppState, meter: &Meter, directory: &Arc<Directory>) -> MemberR
     let (now_ms, rates) = (now_ms(), meter.rates(app));
     MemberRow {
         role,
-        healthy: Some(true),
+        healthy: Some(!app.pd.members.is_own_empty()),
         term: status.as_ref().map(|status| status.term),
         applied: status.as_ref().map(|status| status.applied),
         fsync_mean_ms: rates.sync_mean_ms,
@@ -40,6 +40,7 @@ pub fn own(app: &AppState, meter: &Meter, directory: &Arc<Directory>) -> MemberR
         clock_ms: Some(now_ms),
         version: own.program_version.clone(),
         data_bytes: directory.bytes(),
+        free_bytes: Some(app.pd.members.directory().space().free().bytes),
         last_heard_ms: Some(now_ms),
         ..unknown(own)
     }
@@ -96,7 +97,6 @@ impl Others {
             name: known.name,
             client_urls: known.client_urls,
             clock_offset_ms: offset,
-            healthy: Some(true),
             last_heard_ms: Some(after_ms),
             ..row
         };
@@ -164,6 +164,7 @@ fn unknown(member: &Member) -> MemberRow {
         clock_ms: None,
         version: member.program_version.clone(),
         data_bytes: None,
+        free_bytes: None,
         last_heard_ms: None,
     }
 }

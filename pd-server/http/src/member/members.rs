@@ -12,7 +12,7 @@ use pd_front::RequestContext;
 use pd_front::Responder::{Leader, LeaderOrLocal};
 use pd_member::migration::Progress;
 use pd_member::pd::Pd;
-use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, responds};
+use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, Presence, presence};
 use serde::Serialize;
 
 use crate::HttpResult;
@@ -35,6 +35,8 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
+const EMPTY: &str = "it is empty: its data directory lacks the group's state";
+
 /// The only property of a member that can be set.
 const LEADER_PRIORITY: &str = "leader-priority";
 
@@ -49,18 +51,26 @@ struct MemberHealthView {
 }
 
 /// The health of each member, which the leader knows from Raft. A member that clients cannot reach is
-/// unhealthy. Without a leader, this member is unhealthy, and asks the others whether they run.
+/// unhealthy. Without a leader, this member is unhealthy, and asks the others whether they run with the
+/// state of the group.
 async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let (members, config) = (&pd.members, &pd.config);
     let switch = &pd.migration.progress().await;
     let has_leader = pd.leadership.has_leader();
-    let check = |MemberState { member, healthy, index, wrong_url, .. }| async move {
-        let reason = (member.id == members.own().id && !has_leader).then_some("it runs, but has no leader");
-        let health = match healthy {
+    let check = |MemberState { member, healthy, is_empty, index, wrong_url, .. }| async move {
+        let is_own = member.id == members.own().id;
+        let (health, reason) = match healthy {
+            _ if is_empty || is_own && members.is_own_empty() => (false, Some(EMPTY)),
+            _ if is_own && !has_leader => (false, Some("it runs and has the group's state, but no leader")),
             // A new leader counts silence from its election, so only a known index shows that a member has
             // responded.
-            Some(healthy) => healthy && index.is_some() && reason.is_none() && wrong_url.is_none(),
-            None => responds(&config.tls, &member.client_urls, PING_LIMIT).await,
+            Some(healthy) => (healthy && index.is_some() && wrong_url.is_none(), None),
+            None => match presence(&config.tls, &member, PING_LIMIT).await {
+                Presence::Runs => (true, None),
+                Presence::Empty => (false, Some(EMPTY)),
+                Presence::Other => (false, Some("another member responds at its URL")),
+                Presence::Silent => (false, None),
+            },
         };
         MemberHealthView {
             member_id: switch.listed_id(&member),

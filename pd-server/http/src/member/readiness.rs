@@ -12,7 +12,7 @@ use pd_front::Responder::Local;
 use pd_front::{Api, Endpoint};
 use pd_member::leadership::Leadership;
 use pd_member::pd::Pd;
-use pd_member::{Members, Waiting};
+use pd_member::{Members, PING_EMPTY, PING_HEADER, Waiting};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -39,7 +39,20 @@ impl Api for BeforeStart {
             (true, "/pd/api/v2/livez" | "/livez") => {
                 passed(&Query::parse(request.uri().query().unwrap_or_default()), ALIVE)
             }
-            (true, "/pd/api/v1/ping") if !self.0.replaces_tikv_pd => json::empty(),
+            (true, "/pd/api/v1/ping") if !self.0.replaces_tikv_pd => {
+                if self.0.is_empty() {
+                    pong(HeaderValue::from_static(PING_EMPTY))
+                } else {
+                    json::empty()
+                }
+            }
+            // `pd-ctl status` prints this, and whoever reads it may look for the member with the data.
+            (true, "/pd/api/v2/health") if self.0.is_empty() => mark_nothing_done(json::error(
+                StatusCode::SERVICE_UNAVAILABLE,
+                &format!(
+                    "server not started: this member is empty, so ask one that has the group's state; {reason}"
+                ),
+            )),
             (true, "/pd/api/v2/ready" | "/pd/api/v2/readyz" | "/readyz") => not_ready(&reason),
             (true, "/health") => unhealthy(&reason),
             // tikv/pd sends this text while it starts.
@@ -66,7 +79,19 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-async fn ping() {}
+async fn ping(State(members): State<Members>) -> Response<Body> {
+    pong(if members.is_own_empty() {
+        HeaderValue::from_static(PING_EMPTY)
+    } else {
+        members.own().id.0.into()
+    })
+}
+
+fn pong(member: HeaderValue) -> Response<Body> {
+    let mut response = json::empty();
+    response.headers_mut().insert(PING_HEADER, member);
+    response
+}
 
 /// tiup restarts the next member once this succeeds, because tikv/pd serves no HTTP before it has found its
 /// quorum.

@@ -7,12 +7,13 @@ use dashboard::Dashboard;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::ORIGIN;
-use http::{Method, Request, Response};
+use http::{Request, Response};
 use pd_app::AppState;
-use pd_front::{Api, Audit, Cost, Endpoint, Need, Policy, Rejection, RequestContext, Responder};
+use pd_front::{Api, Endpoint, Policy, Rejection, RequestContext};
 
 use super::published::{self, Guard};
 use super::table::{Match, with_path};
+use super::unknown_path::UnknownPath;
 use super::{Lane, Route, RouteTable, body_limit, long_responses, other_sites, proxy, rejection, shadow};
 use crate::etcd_gateway::{self, Gateway};
 
@@ -43,7 +44,7 @@ impl HttpApi {
 impl Api for HttpApi {
     fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
         if published::climbs_into(request.uri().path(), &self.page_prefixes) {
-            return Ok(UnknownPath::of(request.method()));
+            return Ok(UnknownPath::of(request));
         }
         if let Some(gateway) = self.gateway.as_ref().filter(|_| etcd_gateway::has_path(request.uri())) {
             return gateway.route(request);
@@ -51,7 +52,7 @@ impl Api for HttpApi {
         let method = request.method().clone();
         let found = self.shared.table.find(&method, request.uri_mut());
         let Some(Match { route, prefix_bytes, is_published }) = found else {
-            return Ok(UnknownPath::of(&method));
+            return Ok(UnknownPath::of(request));
         };
         let (api, policy) = (Arc::clone(&self.shared), route.policy_of(request.uri()));
         let endpoint = Arc::new(RouteEndpoint { api, route, policy, prefix_bytes });
@@ -155,36 +156,5 @@ impl RouteEndpoint {
             Lane::Page => long_responses::admit(&limits.page_responses, response),
             Lane::Metrics => response,
         }
-    }
-}
-
-/// Responds with status 404 to a caller that has this role.
-struct UnknownPath(Need);
-
-impl UnknownPath {
-    fn of(method: &Method) -> Arc<dyn Endpoint> {
-        Arc::new(Self(if method.is_safe() { Need::Read } else { Need::Admin }))
-    }
-}
-
-impl Endpoint for UnknownPath {
-    fn policy(&self) -> Policy {
-        Policy::new(self.0, Responder::Local, Audit::Never, Cost::Normal)
-    }
-
-    fn name(&self) -> Option<&str> {
-        None
-    }
-
-    fn reject(&self, request: &Request<Body>, rejection: &Rejection) -> Response<Body> {
-        rejection::not_admitted(request, rejection)
-    }
-
-    fn call(
-        self: Arc<Self>,
-        request: Request<Body>,
-        _: RequestContext,
-    ) -> BoxFuture<'static, Response<Body>> {
-        std::future::ready(rejection::unknown_path(request.uri().path())).boxed()
     }
 }

@@ -14,6 +14,7 @@ mod route;
 mod session;
 mod shadow;
 mod table;
+mod unknown_path;
 
 pub use self::counts::CountsByRoute;
 pub use self::endpoint::{HttpApi, RouteEndpoint};

@@ -80,7 +80,12 @@ mod tests {
 
     #[test]
     fn a_browser_without_a_role_is_asked_for_a_password_if_there_are_users() {
-        let denied = AccessError::Denied { needed: "a".into(), caller: "b".into(), found: "c".into() };
+        let denied = AccessError::Denied {
+            needed: "a".into(),
+            caller: "b".into(),
+            found: "c".into(),
+            certificate: None,
+        };
         let respond = |headers: &[(&str, &str)], has_users| {
             let request = headers
                 .iter()

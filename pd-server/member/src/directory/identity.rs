@@ -92,6 +92,9 @@ pub struct MemberIdentity {
     /// Only in the notice for a member of a lost group: when the sender's took its place, in ms since 1970.
     #[prost(uint64, tag = "27")]
     pub recovered_ms: u64,
+    /// The free bytes on the sender's disk, if they are few.
+    #[prost(uint64, optional, tag = "28")]
+    pub low_space: Option<u64>,
 }
 
 /// Identifies one of the members that have agreed to begin the group.

@@ -1,7 +1,7 @@
 //! The member directory. It combines the agreement of the initial members, the replicated records, and what
 //! members announce in handshakes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
@@ -70,6 +70,8 @@ pub struct MemberDirectory {
     /// The last handshake of each other member, by name. Besides the members in the records, it has up to
     /// [`MEMBERS_MAX`] that have joined since. Their handshakes are the only source of their addresses.
     handshakes: Mutex<BTreeMap<String, HandshakeRecord>>,
+    /// The members in whose place a process with a new data directory has called since their last handshake.
+    emptied: Mutex<BTreeSet<MemberId>>,
     /// How long the handshakes that this member has sent took, by the name of each present member.
     round_trips: Mutex<BTreeMap<String, Durations>>,
     /// Counts handshakes and changes of the records that brought something new.
@@ -125,6 +127,7 @@ impl MemberDirectory {
             view,
             clock,
             handshakes: Mutex::default(),
+            emptied: Mutex::default(),
             round_trips: Mutex::default(),
             changed: watch::Sender::default(),
             addresses: ArcSwap::default(),
@@ -167,6 +170,10 @@ impl MemberDirectory {
         self.data_dir.record().joins
     }
 
+    pub(crate) fn cluster_id(&self) -> Option<u64> {
+        self.view.cluster_id()
+    }
+
     pub fn identity(&self) -> MemberIdentity {
         let record = self.data_dir.record();
         let mut initial: Vec<String> = self.initial.iter().map(|member| member.name.clone()).collect();
@@ -202,6 +209,7 @@ impl MemberDirectory {
             backup_problem: shortened(self.backup_problem.lock().clone()),
             encrypts: self.encrypts,
             recovered_ms: 0,
+            low_space: self.space().low(),
         }
     }
 
@@ -380,7 +388,9 @@ impl MemberDirectory {
         // agreement would be checked against records without it, which name nobody.
         let ours = self.identity();
         let member_records = self.member_records();
+        self.note_if_emptied(&member_records, &theirs);
         check_handshake(&ours, &member_records, &theirs).map_err(|refusal| refusal.to_string())?;
+        self.emptied.lock().remove(&MemberId(theirs.member_id));
         if theirs.member_id == self.own.id.0 {
             return Ok(());
         }
@@ -408,6 +418,21 @@ impl MemberDirectory {
             self.notify_changed();
         }
         Ok(())
+    }
+
+    /// Remembers a caller that has the name and the URL of a member, but a new data directory. It exits when
+    /// it is rejected, so nobody can ask it later.
+    pub(crate) fn note_if_emptied(&self, records: &MemberRecords, caller: &MemberIdentity) {
+        let Some(known) = records.by_name(&caller.name).map(|it| &it.member) else { return };
+        if !caller.started && known.id.0 != caller.member_id && known.peer_urls == caller.peer_urls {
+            let mut emptied = self.emptied.lock();
+            emptied.retain(|id| records.members.contains_key(id));
+            emptied.insert(known.id);
+        }
+    }
+
+    pub(crate) fn is_emptied(&self, id: MemberId) -> bool {
+        self.emptied.lock().contains(&id)
     }
 
     /// Whether enough clocks are known to detect that this member's clock is wrong.

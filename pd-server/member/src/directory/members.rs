@@ -29,6 +29,11 @@ impl Members {
         self.directory.own()
     }
 
+    /// Whether this member has joined, but has not received the state of the group yet.
+    pub fn is_own_empty(&self) -> bool {
+        self.directory.joins() && self.directory.cluster_id().is_none()
+    }
+
     /// All members, including learners, sorted by ID. The fixed order keeps responses equal byte by byte.
     pub fn list(&self) -> Vec<Member> {
         self.directory.listed_members()
@@ -153,10 +158,12 @@ impl Members {
         // the log is empty.
         let matched = seen.map(|seen| seen.matched).filter(|matched| *matched > 0);
         let index = matched.or(is_own.then_some(status.applied));
+        let healthy = self.healthy(member.id);
         MemberState {
             role,
             leader_priority: 0,
-            healthy: self.healthy(member.id),
+            healthy,
+            is_empty: healthy == Some(false) && self.directory.is_emptied(member.id),
             silent_ms: seen
                 .map(|seen| seen.heard_ms)
                 .or((is_own && status.role == Role::Leader).then_some(0)),

@@ -86,6 +86,7 @@ fn the_released_version_gets_the_bytes_that_it_would_send_itself() {
             has_staged_writes: false,
             knows_hand_back: false,
             knows_import: false,
+            low_space: None,
             ..directory.identity()
         };
         MemberIdentity { wall_ms, binary_version, program_version, deploy_path, ..own }.to_bytes()

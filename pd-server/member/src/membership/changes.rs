@@ -80,6 +80,7 @@ impl Membership {
         let _one = self.one.lock().await;
         let (term, keys) = self.lead().await?;
         let member_records = self.members.directory().member_records();
+        self.members.directory().note_if_emptied(&member_records, &newcomer);
         if let Some(known) = check_newcomer(&self.members.directory().identity(), &member_records, &newcomer)?
         {
             // The member has lost its votes or its log. It could vote twice in one term, or lack entries that

@@ -140,6 +140,9 @@ impl<'a> Startup<'a> {
             true => Log::Written,
             false => Log::Missing,
         };
+        if !matches!(log, Log::Written) && !data_dir.path().join(api::RESTORED_FILE).exists() {
+            waiting.set_empty();
+        }
         // --join may be outdated, and one of the initial members may already be in a group.
         let mut urls = texts(&config.join);
         urls.extend(directory.others_configured().flat_map(|member| texts(&member.peer_urls)));

@@ -124,7 +124,9 @@ impl Caller {
             [] => "no role".to_owned(),
             _ => format!("the role {}", roles.join(", ")),
         };
-        AccessError::Denied { needed, caller: self.identity.to_string(), found }
+        let certificate =
+            if let Identity::Certificate(name) = &self.identity { Some(name.clone()) } else { None };
+        AccessError::Denied { needed, caller: self.identity.to_string(), found, certificate }
     }
 }
 

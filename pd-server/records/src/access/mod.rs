@@ -79,7 +79,13 @@ pub enum AccessError {
     #[error("authentication failed, invalid user ID or password")]
     WrongPassword,
     #[error("permission denied: this needs {needed}, but {caller} has {found}")]
-    Denied { needed: String, caller: String, found: String },
+    Denied {
+        needed: String,
+        caller: String,
+        found: String,
+        /// The common name, if the caller has identified itself only by its certificate.
+        certificate: Option<String>,
+    },
 }
 
 impl AccessControl {
@@ -158,6 +164,11 @@ impl AccessControl {
             None if without_roles != Need::Nothing && self.0.users.load().enabled => without_roles,
             None => Need::Nothing,
         }
+    }
+
+    /// Whether the configuration gives roles to certificates.
+    pub fn has_roles(&self) -> bool {
+        self.0.rules.is_some()
     }
 
     /// Whether a certificate belongs to a store or a member.

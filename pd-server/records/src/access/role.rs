@@ -35,6 +35,19 @@ pub enum CallerRole {
     Member,
 }
 
+impl Need {
+    /// The lowest role that meets this need.
+    pub fn role(self) -> CallerRole {
+        match self {
+            Self::Nothing | Self::OpenKeys | Self::Read | Self::Keys => CallerRole::Read,
+            Self::Operate | Self::Writes => CallerRole::Operate,
+            Self::Admin => CallerRole::Admin,
+            Self::Store => CallerRole::Store,
+            Self::Member => CallerRole::Member,
+        }
+    }
+}
+
 impl CallerRole {
     pub const ALL: [Self; 5] = [Self::Read, Self::Operate, Self::Admin, Self::Store, Self::Member];
 

@@ -4,6 +4,7 @@
 mod each_call;
 mod forms;
 mod kubernetes;
+mod rejected_stores;
 mod settings;
 mod users;
 

@@ -1,7 +1,7 @@
 //! Checks the steps that the health status suggests. `next.txt` lists examples of all of them, and
 //! `tests/tests/repository/docs.rs` checks that `pd-ctl` has these commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pd_cluster::{DrStatus, UnreachedStore};
@@ -14,6 +14,7 @@ use scheduler::{
     RegionId, RegionProblem, RuleName, SchedulerName, Shortage, StoreId, StoreProblem,
 };
 
+use super::member_tests::{failed_calls, with_lost_members};
 use super::tests::{leader, of_version, unprotected, whole};
 use super::*;
 use crate::health::failed_tombstones::FailedTombstone;
@@ -29,7 +30,8 @@ fn generated_examples_give_each_code_a_way_out() {
     for check in statuses().into_iter().flat_map(|health| health.checks) {
         assert!(Code::ALL.contains(&check.code), "`libs/api/src/code.rs` lacks the code of {check:?}");
         assert!(!check.next.is_empty(), "no way out: {check:?}");
-        let is_sentence = check.headline.starts_with(|c: char| c.is_uppercase() || c == 't');
+        let is_sentence =
+            check.headline.starts_with(|c: char| c.is_uppercase() || c.is_numeric() || c == 't');
         assert!(is_sentence && !check.headline.contains(['{', '…']), "{check:?}");
         causes.extend(check.cause.map(|cause| cause.code));
         steps.entry(check.code).or_default().extend(check.next);
@@ -102,6 +104,7 @@ fn statuses() -> [Health; 16] {
         }],
         schedule_denied: vec!["br".into()],
         filling: vec![(4, 600)],
+        untested: vec![(4, "9.1".into())],
         resolved: vec![(4, 1)],
         dr_status: Some(Arc::new(DrStatus {
             label_key: "dc".into(),
@@ -140,6 +143,7 @@ fn statuses() -> [Health; 16] {
         stray_tikv_pd: "cannot restart".into(),
         backup_problem: "cannot write".into(),
         encrypts: true,
+        low_space: Some(20 << 20),
     };
     let one_of_two = MemberPart {
         as_of_ms: 1_700_000_000_000,
@@ -154,13 +158,14 @@ fn statuses() -> [Health; 16] {
         unapplied: vec![Unapplied { name: "a.b", value: "[]".into(), undo: Vec::new() }],
         second_group: Some("http://10.0.0.2:2379".into()),
         unconfirmed_barrier: Some(barrier.clone()),
-        gc_need: Some(Ok(Blocker::Barrier { barrier, is_global: false })),
+        gc_need: Some(Ok(Blocker::Barrier { barrier, is_global: false }.into())),
+        failed_calls: failed_calls(),
         ..leader()
     };
     let switching = |trouble| Progress { trouble: Some(trouble), ..Progress::default() };
     let alone = MemberPart {
         others: Vec::new(),
-        gc_need: Some(Ok(Blocker::Transaction { server: "tidb-1".into(), start_ts: 1 })),
+        gc_need: Some(Ok(Blocker::Transaction { server: "tidb-1".into(), start_ts: 1 }.into())),
         disk: Some(disk::Full {
             directory: "/var/lib/pd".into(),
             free: disk::Free { bytes: 0, files: 64 },
@@ -185,7 +190,7 @@ fn statuses() -> [Health; 16] {
     let empty = MemberPart { bootstrapped: Some(false), address, ..leader() };
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
     let follower = MemberPart { leading: false, serves: false, ..leader() };
-    let without_leader = MemberPart { leader: None, ..follower.clone() };
+    let without_leader = MemberPart { leader: None, others: with_lost_members().others, ..follower.clone() };
     let replaced = ClusterPart { blocking_replacement: vec![4], ..whole() };
     let is_silent = |it: &Finding| it.kind == FindingKind::StoreSilent(StoreProblem::Disconnected);
     let silent = findings().into_iter().filter(is_silent).collect();
@@ -212,7 +217,7 @@ fn statuses() -> [Health; 16] {
         health_status(Some(&stopped), &held(0)),
         health_status(Some(&stopped), &held(99)),
         health_status(Some(&cluster), &one_of_two),
-        health_status(Some(&recovering), &leader()),
+        health_status(Some(&recovering), &with_lost_members()),
         health_status(Some(&replaced), &leader()),
         health_status(None, &alone),
         health_status(None, &retired),

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pd_member::{Member, MemberRole};
 use pd_records::config::Unapplied;
@@ -6,6 +6,7 @@ use pd_records::gc::Blocker;
 use scheduler::Time;
 
 use super::*;
+use crate::health::other_members::LAG_ENTRIES_MAX;
 use crate::health::security::MemberSecurity;
 
 pub(super) fn leader() -> MemberPart {
@@ -150,7 +151,7 @@ fn each_check_counts() {
         ..leader()
     };
     let unapplied = vec![unapplied("a", &[])];
-    let gc_need = Some(Ok(Blocker::Transaction { server: "tidb".into(), start_ts: 1 }));
+    let gc_need = Some(Ok(Blocker::Transaction { server: "tidb".into(), start_ts: 1 }.into()));
     let as_of_ms = 1_700_000_000_000;
     let odd = MemberPart { timestamps_ahead_ms: 20_000, unapplied, gc_need, as_of_ms, ..leader() };
     let empty = MemberPart { bootstrapped: Some(false), ..leader() };

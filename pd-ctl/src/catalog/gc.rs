@@ -25,12 +25,10 @@ pub fn service_safe_points() -> Command {
         "show the safe points with which services hold back garbage collection",
         Work::Ask(show),
     )
-    .with(vec![Command::new(
-        "delete",
-        "<service ID>",
-        "delete a service gc safepoint",
-        Work::Ask(delete),
-    )])
+    .with(vec![
+        Command::new("delete", "<service ID>", "delete a service gc safepoint", Work::Ask(delete))
+            .flag(Flag::text("keyspace-id", None, "delete it in this keyspace, which has its own GC")),
+    ])
 }
 
 pub fn states() -> Command {
@@ -64,7 +62,10 @@ fn show(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn delete(args: &Args) -> Result<ApiRequest, Failure> {
     let [service] = args.exactly()?;
-    let delete = ApiRequest::delete(format!("/pd/api/v1/gc/safepoint/{}", escaped(service)));
+    let delete = ApiRequest::delete(match args.flag("keyspace-id") {
+        Some(id) => format!("/pd/api/v2/gc/safepoint/{}/{}", escaped(id), escaped(service)),
+        None => format!("/pd/api/v1/gc/safepoint/{}", escaped(service)),
+    });
     Ok(delete.show(Show::Trimmed).with_error_prefix("Failed to delete service GC safepoint: "))
 }
 

@@ -91,6 +91,44 @@ async fn the_health_status_names_what_holds_garbage_collection_back() {
 
 /// A TiDB from v9 on moves the transaction safe point first. Barriers of any kind hold it back.
 #[tokio::test]
+async fn a_barrier_is_reported_with_its_scope_and_deleted_only_there() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    server.post("config", json!({"keyspace.wait-region-split": false})).await;
+    let keyspace = json!({"name": "tenant", "config": {"gc_management_type": "keyspace_level"}});
+    assert_eq!(server.http_json("POST", "/pd/api/v2/keyspaces", &keyspace).await.0, 200);
+    let (header, barrier_id) = (pd.header(), "cdc".to_owned());
+    let all = pdpb::SetGlobalGcBarrierRequest { header, barrier_id, barrier_ts: 20, ttl_seconds: 3_600 };
+    pd.client.set_global_gc_barrier(all).await.unwrap();
+    let own = pdpb::SetGcBarrierRequest {
+        header: pd.header(),
+        keyspace_scope: Some(pdpb::KeyspaceScope {
+            keyspace: Some(pdpb::keyspace_scope::Keyspace::KeyspaceId(1)),
+        }),
+        barrier_id: "cdc".into(),
+        barrier_ts: 30,
+        ttl_seconds: 3_600,
+    };
+    pd.client.set_gc_barrier(own).await.unwrap();
+    let reports = async |scope: &str, command: &str| {
+        let has_both =
+            |health: &serde_json::Value| [scope, command].iter().all(|it| health.to_string().contains(it));
+        server.wait_for("/pd/api/v2/health", has_both).await;
+    };
+    let delete = async |path: &str| server.http("DELETE", &format!("/pd/api/{path}")).await;
+
+    reports("in all keyspaces with a global barrier", "service-gc-safepoint delete cdc\"").await;
+    assert_eq!(delete("v1/gc/safepoint/cdc").await.0, 200);
+    reports("in keyspace 1 (tenant)", "service-gc-safepoint delete cdc --keyspace-id 1").await;
+    let (status, text) = delete("v1/gc/safepoint/cdc").await;
+    assert!(status == 409 && text.contains("--keyspace-id 1"), "{status} {text}");
+    for (keyspace, status) in [("x", 400), ("0", 400), ("7", 400), ("1", 200)] {
+        assert_eq!(delete(&format!("v2/gc/safepoint/{keyspace}/cdc")).await.0, status, "{keyspace}");
+    }
+    assert_eq!(delete("v1/gc/safepoint/cdc").await.0, 200, "it exists nowhere");
+}
+
+#[tokio::test]
 async fn barriers_and_transactions_hold_the_transaction_safe_point_back() {
     let server = Server::start();
     let mut pd = server.bootstrap().await;

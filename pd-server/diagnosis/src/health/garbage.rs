@@ -9,11 +9,11 @@ use input::number_text::duration;
 use parking_lot::Mutex;
 use pd_kv::keys::Keys;
 use pd_kv::state::Kv;
-use pd_records::gc::{self, Blocker, GcBarrier, GcError};
+use pd_records::gc::{self, Blocker, GcBarrier, GcError, OldestNeed};
 use pd_records::tso::LOGICAL_BITS;
 
 use super::WAIT_MAX;
-use super::constructors::{bare, single};
+use super::constructors::{bare, is_plain, single};
 use super::steps;
 
 /// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and
@@ -30,7 +30,7 @@ const REST: u32 = 100;
 const REST_MAX: Duration = Duration::from_secs(60);
 
 /// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
-pub type GcNeed = Result<Blocker, String>;
+pub type GcNeed = Result<OldestNeed, String>;
 
 /// Finds the oldest need. That reads all keyspaces, so a result is reused for a multiple of the time that it
 /// took.
@@ -94,7 +94,7 @@ pub fn checks(need: Option<&GcNeed>, standing: Option<u64>, now_ms: u64) -> Vec<
 
 fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
     match need {
-        Ok(blocker) => held_back(blocker, now_ms),
+        Ok(need) => held_back(need, now_ms),
         Err(error) => {
             let summary = format!("garbage collection has stopped, because a record is broken: {error}");
             Some(single(Code::GcHeldBack, summary, show_gc_state()))
@@ -123,21 +123,29 @@ fn stalled(safe_point: u64, now_ms: u64) -> Option<Check> {
     })
 }
 
-fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {
-    let since_ms = need.ts() >> LOGICAL_BITS;
+fn held_back(OldestNeed { blocker, keyspace }: &OldestNeed, now_ms: u64) -> Option<Check> {
+    let since_ms = blocker.ts() >> LOGICAL_BITS;
     let age_ms = now_ms.saturating_sub(since_ms);
     if age_ms < HELD_MS_MIN {
         return None;
     }
-    let (who, steps) = match need {
-        Blocker::Barrier { barrier, .. } => (format!("service {}", barrier.id), vec![show_gc_state()]),
+    let (who, steps) = match blocker {
+        Blocker::Barrier { barrier, .. } => {
+            let delete = delete_barrier(&barrier.id, keyspace.as_ref().map(|(id, _)| *id));
+            (format!("service {}", barrier.id), [show_gc_state()].into_iter().chain(delete).collect())
+        }
         // PD knows neither the session nor the statement.
         Blocker::Transaction { server, .. } => {
             (format!("a transaction of TiDB server {server}"), vec![steps::oldest_transaction()])
         }
     };
+    let scope = match (blocker, keyspace) {
+        (Blocker::Barrier { is_global: true, .. }, _) => " in all keyspaces with a global barrier".to_owned(),
+        (_, Some((id, name))) => format!(" in keyspace {id} ({name})"),
+        (_, None) => String::new(),
+    };
     let summary = format!(
-        "{who} is blocking garbage collection, so stores keep all versions from the last {}",
+        "{who} is blocking garbage collection{scope}, so stores keep all versions from the last {}",
         duration(age_ms)
     );
     Some(Check {
@@ -147,6 +155,15 @@ fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {
         steps,
         ..bare(Code::GcHeldBack, summary)
     })
+}
+
+/// Services choose their names, so there is no command for one that a shell or `pd-ctl` could misread.
+fn delete_barrier(service: &str, keyspace_id: Option<u32>) -> Option<Step> {
+    let flag = keyspace_id.map_or(String::new(), |id| format!(" --keyspace-id {id}"));
+    let step =
+        Step::command(format!("pd-ctl service-gc-safepoint delete {service}{flag}"), "delete its barrier");
+    let is_one_word = is_plain(&service.replace([':', '/', '@'], "_")) && !service.starts_with(['-', '.']);
+    is_one_word.then(|| step.irreversible_if("the service no longer exists"))
 }
 
 fn show_gc_variables() -> Step {
@@ -171,7 +188,7 @@ mod tests {
             let [ts, safe_point] =
                 [barrier_h, safe_point_h].map(|hours| (NOW_MS - hours * 3_600_000) << LOGICAL_BITS);
             let barrier = GcBarrier { id: "br".into(), ts, expires_at_s: None };
-            let need = Ok(Blocker::Barrier { barrier, is_global: false });
+            let need = Ok(Blocker::Barrier { barrier, is_global: false }.into());
             Vec::from_iter(checks(Some(&need), Some(safe_point), NOW_MS).iter().map(|check| check.code))
         };
         assert_eq!(codes(26, 26), [Code::GcHeldBack]);
@@ -180,12 +197,21 @@ mod tests {
     }
 
     #[test]
+    fn the_name_of_a_service_cannot_change_the_suggested_command() {
+        for (name, has_command) in
+            [("br-10.0.0.1:8287", true), ("a; b", false), ("--help", false), ("$(a)", false)]
+        {
+            assert_eq!(delete_barrier(name, None).is_some(), has_command, "{name}");
+        }
+    }
+
+    #[test]
     fn a_service_that_blocks_garbage_collection_for_a_day_is_reported() {
         const NOW_MS: u64 = 1_700_000_000_000;
         let barrier = |age_ms| {
             let ts = (NOW_MS - age_ms) << LOGICAL_BITS;
             let barrier = GcBarrier { id: "ticdc-1".into(), ts, expires_at_s: None };
-            held_back(&Blocker::Barrier { barrier, is_global: false }, NOW_MS)
+            held_back(&Blocker::Barrier { barrier, is_global: false }.into(), NOW_MS)
         };
         assert_eq!(barrier(HELD_MS_MIN - 1), None);
         let found = barrier(HELD_MS_MIN + 3 * 3_600_000).unwrap();
@@ -194,7 +220,7 @@ mod tests {
         assert_eq!(found.since_ms, Some(NOW_MS - 27 * 3_600_000));
         let transaction = Blocker::Transaction { server: "a".into(), start_ts: 1 };
         assert!(
-            held_back(&transaction, NOW_MS)
+            held_back(&transaction.into(), NOW_MS)
                 .unwrap()
                 .summary
                 .starts_with("a transaction of TiDB server a is blocking")

@@ -1,6 +1,7 @@
 //! Safe points of garbage collection.
 
-use http::StatusCode;
+use axum::body::Body;
+use http::{Response, StatusCode};
 use pd_front::Need::{Operate, Read};
 use pd_front::Responder::Leader;
 use pd_records::gc::{BarrierScope, GcCaller, GcError, GcScope, ServiceSafePoint};
@@ -18,6 +19,7 @@ pub fn routes() -> Vec<Route> {
         Route::get("/pd/api/v1/gc/safepoint", Read, Leader, safe_points).label("GetGCSafePoint"),
         Route::delete("/pd/api/v1/gc/safepoint/{service_id}", Operate, Leader, remove).label("DeleteGCSafePoint"),
         Route::get("/pd/api/v2/gc/safepoint/{keyspace_id}", Read, Leader, of_keyspace),
+        Route::delete("/pd/api/v2/gc/safepoint/{keyspace_id}/{service_id}", Operate, Leader, remove_in_keyspace),
     ]
 }
 
@@ -49,18 +51,57 @@ async fn safe_points(session: Session) -> HttpResult {
     }))
 }
 
-/// Removes the safe point of a service, if it has one.
+/// Removes the safe point and the global barrier of a service. Barriers in keyspaces stay, because the services
+/// of different tenants can have the same name.
 async fn remove(session: Session, Path(service_id): Path<String>) -> HttpResult {
     session.bootstrapped()?;
-    let leader = session.gc_leader();
-    let scope = BarrierScope::One(GcScope::Unified);
-    let removed = session.safe_points().delete_barrier(leader, scope, &service_id).await;
-    removed.map_err(|error| match &error {
-        GcError::State(state) => not_written(state, &error.to_string()),
-        GcError::ReservedId => json::bad_request(error.to_string()),
-        error => json::failed(error),
-    })?;
+    remove_from(&session, &[BarrierScope::One(GcScope::Unified), BarrierScope::All], &service_id).await
+}
+
+/// This has a route of its own, because an older version would ignore a parameter and delete another barrier.
+async fn remove_in_keyspace(session: Session, Path((id, service_id)): Path<(String, String)>) -> HttpResult {
+    let Some(keyspace_id) = query::id(&id).ok().and_then(|id| u32::try_from(id).ok()) else {
+        return Err(json::bad_request(format!("invalid keyspace ID: {id}")));
+    };
+    session.bootstrapped()?;
+    let scope = session.safe_points().scope(&session.keys, keyspace_id, GcCaller::Collector).await;
+    remove_from(&session, &[BarrierScope::One(scope.map_err(|error| not_removed(&error))?)], &service_id)
+        .await
+}
+
+/// As in tikv/pd, this also succeeds for a service that has no barrier anywhere.
+async fn remove_from(session: &Session, scopes: &[BarrierScope], service_id: &str) -> HttpResult {
+    let (safe_points, mut is_removed) = (session.safe_points(), false);
+    for scope in scopes {
+        let removed = safe_points.delete_barrier(session.gc_leader(), *scope, service_id).await;
+        is_removed |= removed.map_err(|error| not_removed(&error))?.is_some();
+    }
+    if !is_removed
+        && let Some(scope) =
+            safe_points.find_barrier(&session.keys, service_id).await.map_err(json::failed)?
+    {
+        let place = match scope {
+            BarrierScope::One(GcScope::Keyspace(id)) => {
+                format!("in keyspace {id}; to delete that, use --keyspace-id {id}")
+            }
+            BarrierScope::One(GcScope::Unified) | BarrierScope::All => {
+                "outside this keyspace; to delete that, omit --keyspace-id".to_owned()
+            }
+        };
+        let text = format!("nothing was deleted, but service {service_id} has a barrier {place}");
+        return Err(json::error(StatusCode::CONFLICT, &text));
+    }
     Ok(json::ok(&"Delete service GC safepoint successfully."))
+}
+
+fn not_removed(error: &GcError) -> Response<Body> {
+    match error {
+        GcError::State(state) => not_written(state, &error.to_string()),
+        GcError::ReservedId | GcError::NotByItself { .. } | GcError::Keyspace(KeyspaceError::NotFound) => {
+            json::bad_request(error.to_string())
+        }
+        error => json::failed(error),
+    }
 }
 
 #[derive(Serialize)]

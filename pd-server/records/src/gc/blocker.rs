@@ -16,6 +16,20 @@ pub enum Blocker {
     Transaction { server: String, start_ts: u64 },
 }
 
+/// The blocker that needs the oldest snapshots of all keyspaces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OldestNeed {
+    pub blocker: Blocker,
+    /// The ID and the name, if it holds back only a keyspace that collects its own garbage.
+    pub keyspace: Option<(u32, String)>,
+}
+
+impl From<Blocker> for OldestNeed {
+    fn from(blocker: Blocker) -> Self {
+        Self { blocker, keyspace: None }
+    }
+}
+
 impl Blocker {
     /// The first timestamp that is needed.
     pub fn ts(&self) -> u64 {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use barrier::NEVER;
 pub use barrier::{BarrierScope, GcBarrier, ServiceSafePoint};
-pub use blocker::Blocker;
+pub use blocker::{Blocker, OldestNeed};
 use pd_kv::etcd::Etcd;
 use pd_kv::keys::Keys;
 use pd_kv::state::{Compare, Kv, KvError, Op, Phase, TXN_OPERATIONS_MAX, Txn, run_to_completion};
@@ -342,6 +342,23 @@ impl SafePoints {
         .await
     }
 
+    /// The first scope that has a barrier of this name.
+    pub async fn find_barrier(&self, keys: &Keys, barrier_id: &str) -> Result<Option<BarrierScope>, GcError> {
+        let barrier_id = barrier_id.to_owned();
+        self.read(keys, move |kv, keys| {
+            let all = keyspaces::list(kv, keys, 0, usize::MAX)?;
+            let own = all.iter().filter(|it| it.collects_own_garbage()).map(|it| GcScope::Keyspace(it.id));
+            let scopes = [GcScope::Unified].into_iter().chain(own).map(BarrierScope::One);
+            for scope in scopes.chain([BarrierScope::All]) {
+                if kv.get(&scope.key(keys, &barrier_id))?.is_some() {
+                    return Ok(Some(scope));
+                }
+            }
+            Ok(None)
+        })
+        .await
+    }
+
     /// Handles the request of a client up to v8.5 to set or remove its safe point. A TTL of 0 or less removes
     /// it. Returns the service with the smallest safe point. A requested safe point below that one is not
     /// stored.
@@ -460,12 +477,15 @@ pub fn worker_record(kv: &Kv, keys: &Keys, scope: GcScope) -> Result<(bytes::Byt
 
 /// The barrier or transaction that needs the oldest snapshots, over all keyspaces. `now_s` is in seconds
 /// since 1970.
-pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<Blocker>, GcError> {
-    let mut oldest = GcScope::Unified.read(kv, keys)?.blocker(now_s);
+pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<OldestNeed>, GcError> {
+    let mut oldest = GcScope::Unified.read(kv, keys)?.blocker(now_s).map(OldestNeed::from);
     for keyspace in keyspaces::list(kv, keys, 0, usize::MAX)? {
         if keyspace.collects_own_garbage() {
             let other = GcScope::Keyspace(keyspace.id).read(kv, keys)?.blocker(now_s);
-            oldest = oldest.into_iter().chain(other).min_by_key(Blocker::ts);
+            let other =
+                other.map(|blocker| OldestNeed { blocker, keyspace: Some((keyspace.id, keyspace.name)) });
+            // The first of equal ones stays, so a global barrier gets no keyspace.
+            oldest = oldest.into_iter().chain(other).min_by_key(|need| need.blocker.ts());
         }
     }
     Ok(oldest)

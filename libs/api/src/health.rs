@@ -157,13 +157,17 @@ pub struct Check {
 }
 
 impl Check {
-    /// The affected tables for a sentence. They come from only some of the Regions.
+    /// The affected tables for a sentence. They come from only the Regions in `subjects`, so the text says
+    /// how small that sample is.
     #[must_use]
     pub fn table_names(&self) -> Option<String> {
-        let others =
-            if self.more > 0 || self.tables.len() >= Self::TABLES_MAX { " and possibly others" } else { "" };
-        let names = if self.all_regions { "all tables".to_owned() } else { self.tables.join(", ") + others };
-        (!self.tables.is_empty()).then_some(names)
+        let (names, sample) = (self.tables.join(", "), self.subjects.len());
+        (!self.tables.is_empty()).then(|| match self.more {
+            _ if self.all_regions => "all tables".to_owned(),
+            0 if self.tables.len() < Self::TABLES_MAX => names,
+            0 => format!("at least {names}"),
+            _ => format!("at least {names}, judging by only {sample} of these regions"),
+        })
     }
 
     /// The headline, or the summary if an older version reports the check.
@@ -286,6 +290,15 @@ mod tests {
     #[test]
     fn severities_are_sorted_from_the_worst_to_the_best() {
         assert!(Severity::ALL.is_sorted());
+    }
+
+    #[test]
+    fn tables_from_a_sample_of_regions_say_so() {
+        let subjects = (0..50).map(Subject::Region).collect();
+        let check = Check { tables: vec!["shop.orders".into()], subjects, ..Check::default() };
+        assert_eq!(check.table_names().unwrap(), "shop.orders");
+        let names = Check { more: 2_233, ..check }.table_names().unwrap();
+        assert_eq!(names, "at least shop.orders, judging by only 50 of these regions");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use api::{ApiError, Check, Code, Figure, Health, MemberList};
+use api::{ApiError, Check, Figure, Health, MemberList};
 use axum::body::Body;
 use http::header::CONTENT_SECURITY_POLICY;
 use http::{HeaderValue, Response, StatusCode, Uri};
@@ -19,8 +19,6 @@ const ENTRIES_MAX: usize = 10;
 /// Most addresses of members that the page may contact. A group usually has up to five members with one or
 /// two addresses each.
 const ORIGINS_MAX: usize = 16;
-/// The word for Regions without a majority, which are more than at risk.
-const UNAVAILABLE: &str = "unavailable";
 
 pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -> Response<Body> {
     if assets.shell.is_empty() {
@@ -30,7 +28,7 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
     }
     let now_ms = snapshot.as_of_ms;
     let health = snapshot.health.as_ref();
-    let verdict = health.map_or("unknown", verdict);
+    let verdict = health.map_or("unknown", |health| health.verdict.word());
     let mut lines = String::new();
     for cause in health.iter().flat_map(|health| health.entries()).take(ENTRIES_MAX) {
         push_cause(&mut lines, &cause, now_ms);
@@ -90,20 +88,6 @@ fn origin(url: &str) -> Option<String> {
     (is_plain && ["http", "https"].contains(&scheme)).then(|| format!("{scheme}://{authority}"))
 }
 
-/// The kind of a check, which selects its word, shape and color. The script does the same.
-fn kind(check: &Check) -> &'static str {
-    match check.code {
-        Code::RegionNoQuorum => UNAVAILABLE,
-        _ => check.severity.word(),
-    }
-}
-
-/// The health status in the same word as its worst check. The script does the same.
-fn verdict(health: &Health) -> &'static str {
-    let counted = health.checks.iter().filter(|check| check.muted_until_ms.is_none());
-    counted.map(kind).find(|kind| *kind == UNAVAILABLE).unwrap_or(health.verdict.word())
-}
-
 fn leader(health: &Health, now_ms: u64) -> String {
     if let Some(shadow) = &health.shadow {
         return format!("shadow of {}", shadow.of);
@@ -118,12 +102,12 @@ fn leader(health: &Health, now_ms: u64) -> String {
 /// Writes one entry, with the classes that the script uses.
 fn push_cause(out: &mut String, checks: &[&Check], now_ms: u64) {
     let Some(worst) = checks.first() else { return };
-    let (kind, headline) = (kind(worst), html::text(worst.title()));
+    let (severity, headline) = (worst.severity, html::text(worst.title()));
     let _ = write!(
         out,
-        "<li class=\"cause\" data-severity=\"{kind}\"><span class=\"mark\" aria-hidden=\"true\" \
-         data-severity=\"{kind}\"></span><div class=\"head\"><strong class=\"headline\">{headline}</strong> \
-         <span class=\"word\">{kind}</span></div><div class=\"next\">"
+        "<li class=\"cause\" data-severity=\"{severity}\"><span class=\"mark\" aria-hidden=\"true\" \
+         data-severity=\"{severity}\"></span><div class=\"head\"><strong class=\"headline\">{headline}</strong> \
+         <span class=\"word\">{severity}</span></div><div class=\"next\">"
     );
     for step in api::Step::of_response(&worst.steps, &worst.next) {
         let _ = write!(out, "<span class=\"command\"><code>{}</code></span>", html::text(&step.action));

@@ -3,7 +3,7 @@
 import { each, h } from "./lib/dom.js";
 import { moment, span, stamp } from "./lib/format.js";
 import { now } from "./live.js";
-import { kind, naming, onlyStore, state } from "./parts.js";
+import { naming, onlyStore, severityOf, state } from "./parts.js";
 import { recorded } from "./polled.js";
 
 /** @typedef {import("./types.d.ts").Event} Event */
@@ -36,7 +36,7 @@ export function eventList(read) {
 
 /** @param {Event} event */
 function line(event) {
-  const severity = event.kind === "began" ? kind(event) : event.kind === "ended" ? "ok" : null;
+  const severity = event.kind === "began" ? severityOf(event) : event.kind === "ended" ? "ok" : null;
   // The label already says "ended".
   const text = event.kind === "ended" ? event.text.replace(/^ended /, "") : event.text;
   const full = naming(text, onlyStore(event.stores));

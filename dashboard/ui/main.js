@@ -5,7 +5,7 @@ import { each, effect, h, scope, signal } from "./lib/dom.js";
 import { clock, share, some } from "./lib/format.js";
 import { parse, webAddress } from "./lib/router.js";
 import * as live from "./live.js";
-import { ago, headline, kind, mark, panel, since, trouble } from "./parts.js";
+import { ago, headline, mark, panel, since, trouble } from "./parts.js";
 
 /** @typedef {import("./lib/router.js").Place} Place */
 /** @typedef {{title: (place: Place) => string, topics: string[], page: (place: Place, wrong: (text: string) => void) => Node[]}} Page */
@@ -39,7 +39,6 @@ const ICONS = {
   degraded: ["M8 0l8 8-8 8-8-8z", "#ea5a14"],
   down: ["M5 1h6l4 4v6l-4 4H5l-4-4V5z", "#dc2640"],
   "at-risk": ["M5 1h6l4 4v6l-4 4H5l-4-4V5z", "#dc2640"],
-  unavailable: ["M1 1h14v14H1zM7 3h2v6H7zM7 11h2v2H7z", "#dc2640"],
   unknown: ["M8 1a7 7 0 1 0 0 14A7 7 0 1 0 8 1zM8 4a4 4 0 1 1 0 8A4 4 0 1 1 8 4z", "#6b7280"],
 };
 
@@ -149,10 +148,7 @@ const WRITTEN = $("verdict").dataset.severity ?? "unknown";
 const status = () => {
   if (live.paused.value) return "paused";
   if (!live.current.value) return "unknown";
-  const health = live.health.value;
-  if (!health) return WRITTEN;
-  // Use the same word as the worst check.
-  return health.checks.some((it) => !it.muted_until_ms && kind(it) === "unavailable") ? "unavailable" : health.verdict;
+  return live.health.value?.verdict ?? WRITTEN;
 };
 /** The headline of the worst problem. */
 const worst = () => live.health.value?.checks.filter((it) => !it.muted_until_ms).map(headline)[0] ?? "";

@@ -23,8 +23,8 @@ const SEVERITY = /** @type {Record<string, string>} */ ({
   unavailable: "unavailable",
   running: "ok",
 });
-/** The severities of the server, and two of the page: `unavailable` (see `kind`), and `planned` for drains, joins and holds. */
-const ORDER = ["unavailable", "at-risk", "down", "degraded", "blocked", "attention", "planned", "learning", "ok"];
+/** The severities of the server, and `planned`, which the page uses for drains, joins and holds. */
+const ORDER = ["at-risk", "down", "degraded", "blocked", "attention", "planned", "learning", "ok"];
 
 /** The position of a severity word, the worst first. Unknown words rank like "learning". @param {string} word */
 export function rank(word) {
@@ -40,12 +40,8 @@ export function mark(severity, icon) {
   return h("span", { class: "mark", "aria-hidden": "true", "data-severity": severity, "data-icon": icon });
 }
 
-/**
- * The kind of a check, which selects its word, shape and color. Regions without a majority are already unavailable,
- * which is worse than at risk.
- * @param {{code?: string | null, severity?: string | null}} check or the event of one
- */
-export const kind = ({ code, severity }) => (code === "REGION_NO_QUORUM" ? "unavailable" : (severity ?? "learning"));
+/** @param {{severity?: string | null}} check or the event of one */
+export const severityOf = ({ severity }) => severity ?? "learning";
 
 /**
  * A state as shape and word. An unknown word is shown as it is.
@@ -173,7 +169,7 @@ export function suggestions(advice) {
   return (advice?.steps ?? advice?.next.map((action) => ({ action })) ?? []).map(suggestion);
 }
 
-/** @param {Step} step */
+/** @param {Partial<Step> & {action: string}} step */
 function suggestion({ action, only_if, irreversible }) {
   const caution = `only if ${only_if}${irreversible ? ", as this cannot be undone" : ""}`;
   return only_if ? h("span", { class: "conditional" }, command(action), h("span", { class: "quiet" }, caution)) : command(action);

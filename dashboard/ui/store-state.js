@@ -19,7 +19,7 @@ const OVERLOAD_MIN = [["written_bytes", 10 * 2 ** 20], ["read_bytes", 10 * 2 ** 
 
 export const OVERLOADED = { word: "Overloaded", severity: "attention", icon: "bolt" };
 export const MAINTENANCE = { word: "Maintenance", severity: "planned", icon: "pause" };
-const CONNECTED = { word: "Connected", severity: "ok" };
+const UP = { word: "Up", severity: "ok" };
 const ON_HOLD = { word: "On hold", severity: "planned", icon: "pause" };
 /** By `node_state`. @type {Record<string, Condition>} */
 export const PHASES = {
@@ -82,7 +82,7 @@ export function assess(rows, status) {
     if (liveness !== "Connected") all.push({ word: liveness, severity: !isSilent(row) ? "learning" : held.has(id) ? "planned" : "down" });
     if (overloaded.has(id)) all.push(OVERLOADED);
     if (node_state !== "Serving") all.push(PHASES[node_state] ?? { word: node_state, severity: "learning" });
-    return { row, conditions: all.length ? all.sort((a, b) => place(a) - place(b)) : [CONNECTED] };
+    return { row, conditions: all.length ? all.sort((a, b) => place(a) - place(b)) : [UP] };
   });
 }
 

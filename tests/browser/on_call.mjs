@@ -32,7 +32,7 @@ async function lostZone(context, server) {
   const watched = await open(context, server.url);
   const { page } = watched;
   await showsLostZone(page, "z1");
-  await waitForText(page, ".cause", /began between \d\d:\d\d:\d\d and \d\d:\d\d:\d\d UTC \(at least \d.*Affects shop\.orders, shop\.items/);
+  await waitForText(page, ".cause", /began between \d\d:\d\d:\d\d and \d\d:\d\d:\d\d UTC \(at least \d.*Affects at least shop\.orders, shop\.items/);
   await waitForText(page, ".cause .outlook", /replace their replicas in 26 m/);
   await waitForText(page, '[data-zone="zone=z2"] .flag', /^Store 200: draining$/);
   await waitForText(page, '[data-work="drain"]', /drain of store 200: 42 % done.*about 12 m; waiting because/);
@@ -161,8 +161,8 @@ async function happened(context, server) {
     await until(page, (it) => document.querySelectorAll(".events li").length === it, events);
   }
   await go(page, "events?store=1");
-  await waitForText(page, ".events", /unavailable · lasted 1 m 12 s for some storesfor store 1 after 1 m: 276/);
-  assert.match(await page.locator('.track [data-severity="unavailable"]').getAttribute("title"), /, for 1 m 12 s: Stores 1 and 2 are down/);
+  await waitForText(page, ".events", /at-risk · lasted 1 m 12 s for some storesfor store 1 after 1 m: 276/);
+  assert.match(await page.locator('.track [data-severity="at-risk"]').getAttribute("title"), /, for 1 m 12 s: Stores 1 and 2 are down/);
   await go(page, "rules");
   await waitForText(page, "#rules-summary", /^1 of 2 rules is not met/);
   await waitForText(page, '[data-row="rule pd/orders"]', /shop\.orders.*not met: 70 regions.*region 77/);

@@ -67,7 +67,7 @@ async function tiles(context, server) {
   await page.locator('.tile.level[aria-label="store 25: 26 %"]').waitFor();
   await page.locator('[data-zone="zone=z1"] .hosts').focus();
   for (const key of ["ArrowRight", "ArrowRight", "ArrowDown"]) await page.keyboard.press(key);
-  await waitForText(page, ".readout", /^Store 16 on h4 · Connected · disk \d+ %/);
+  await waitForText(page, ".readout", /^Store 16 on h4 · Up · disk \d+ %/);
   await page.keyboard.press("Enter");
   await waitForText(page, "h1", /^Store 16$/);
   await go(page, "overview?colour=heat");

@@ -124,7 +124,7 @@ async function alike(page) {
   }
 }
 
-/** Regions without a majority are called unavailable. On the map and in lists, they differ from all others. */
+/** Regions without a majority are unavailable, and make the health status at-risk. On the map, they differ from all others. */
 async function unavailable(context, server) {
   const watched = await open(context, server.url);
   const { page } = watched;
@@ -139,11 +139,9 @@ async function unavailable(context, server) {
 async function unavailableIn(page, theme) {
   await go(page, "overview");
   const word = (code) => page.locator(`[data-code="${code}"] .word`);
-  const look = (code) => word(code).evaluate((it) => getComputedStyle(it).backgroundColor);
-  await waitForText(page, '[data-code="REGION_NO_QUORUM"] .word', /^unavailable$/);
-  await waitForText(page, "#verdict", /^unavailable$/);
+  await waitForText(page, '[data-code="REGION_NO_QUORUM"] .word', /^at-risk$/);
+  await waitForText(page, "#verdict", /^at-risk$/);
   assert.equal(await word("REGION_LAST_REPLICA").textContent(), "at-risk");
-  assert.notEqual(await look("REGION_NO_QUORUM"), await look("REGION_LAST_REPLICA"));
   await accessible(page, "unavailable");
   await shoot(page, `unavailable-overview-${theme}`);
   await go(page, "region/79");

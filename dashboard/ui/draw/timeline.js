@@ -2,7 +2,7 @@
 
 import { h } from "../lib/dom.js";
 import { some, span, stamp } from "../lib/format.js";
-import { headline, kind, rank } from "../parts.js";
+import { headline, rank, severityOf } from "../parts.js";
 import { position, timeAxis } from "./time-axis.js";
 
 /** @typedef {import("../types.d.ts").Event} Event */
@@ -35,7 +35,7 @@ export function problems(events, ofOneStore = false) {
     const from = event.since_ms ?? event.at_ms;
     const name = `${event.code} ${from}`;
     const text = event.headline || event.text.replace(/^ended .*?: /, "");
-    const it = found.get(name) ?? { from, to: null, severity: kind(event), text, open: 0 };
+    const it = found.get(name) ?? { from, to: null, severity: severityOf(event), text, open: 0 };
     found.set(name, it);
     const ends = event.kind === "ended" && (ofOneStore || !event.partial);
     if (event.kind === "began") Object.assign(it, { text, open: it.open + 1 });
@@ -64,7 +64,7 @@ export function timeline(events, period, checks, ofOneStore = false) {
   const percent = (/** @type {number} */ share) => `${(100 * share).toFixed(2)}%`;
   const older = checks
     .filter((it) => it.since_ms && it.since_ms < period.from && !events.some(({ code, since_ms }) => code === it.code && since_ms === it.since_ms))
-    .map((it) => ({ from: it.since_ms ?? 0, to: null, severity: kind(it), text: headline(it) }));
+    .map((it) => ({ from: it.since_ms ?? 0, to: null, severity: severityOf(it), text: headline(it) }));
   // The worst are drawn last, so that nothing covers them.
   const within = problems(events, ofOneStore).filter((it) => (it.to ?? Infinity) >= period.from);
   const all = [...older, ...within].sort((a, b) => rank(b.severity) - rank(a.severity));

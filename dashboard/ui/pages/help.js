@@ -3,7 +3,7 @@
 import { h, signal } from "../lib/dom.js";
 import { opening } from "../lib/format.js";
 import { health } from "../live.js";
-import { empty, groupBy, helpLink, kind, panel, skeleton, state, suggestions, trouble, withTools } from "../parts.js";
+import { empty, groupBy, helpLink, panel, severityOf, skeleton, state, suggestions, trouble, withTools } from "../parts.js";
 
 /** @typedef {import("../lib/router.js").Place} Place */
 /** @typedef {{code: string, severity: string, meaning: string, threshold: string, remedy: string}} Entry */
@@ -55,7 +55,7 @@ function explanation(all, code) {
   const lines = () => checks().flatMap((it) => [h("p", { class: opening(it.summary) }, it.summary), h("div", { class: "next" }, suggestions(it))]);
 
   const box = panel("Health check", section("What it means", entry.meaning), section("When PD reports it", entry.threshold), section("What to do", entry.remedy));
-  return [withTools(box, state(() => kind(entry), () => kind(entry))), h("div", { hidden: () => !checks().length }, panel("In this cluster", lines)), back];
+  return [withTools(box, state(() => severityOf(entry), () => severityOf(entry))), h("div", { hidden: () => !checks().length }, panel("In this cluster", lines)), back];
 }
 
 /** @param {Entry[]} all the worst first */
@@ -65,7 +65,7 @@ function index(all) {
     const [first] = pieces(meaning).map(({ text }) => text).join("").split(/(?<=\.) /);
     return h("li", null, helpLink(code, h("code", null, code)), h("div", { class: "quiet" }, first));
   };
-  const groups = [...groupBy(all, kind)].flatMap(([severity, same]) => [
+  const groups = [...groupBy(all, severityOf)].flatMap(([severity, same]) => [
     h("h3", null, state(() => severity, () => severity)),
     h("ul", { class: "plain" }, same.map(link)),
   ]);

@@ -3,7 +3,7 @@
 import { each, h } from "../lib/dom.js";
 import { span } from "../lib/format.js";
 import { health, members } from "../live.js";
-import { empty, helpLink, kind, mark, panel, rowsTable, state, suggestions } from "../parts.js";
+import { empty, helpLink, mark, panel, rowsTable, severityOf, state, suggestions } from "../parts.js";
 
 /** @typedef {import("../types.d.ts").SafePoint} SafePoint */
 
@@ -38,7 +38,7 @@ export function garbage() {
   const problems = () =>
     (health.value?.checks ?? [])
       .filter((it) => it.code === "GC_STALLED" || it.code === "GC_HELD_BACK")
-      .flatMap((it) => [h("p", null, mark(kind(it)), h("b", null, it.summary), " ", helpLink(it.code, "What to do")), h("div", { class: "next" }, suggestions(it))]);
+      .flatMap((it) => [h("p", null, mark(severityOf(it)), h("b", null, it.summary), " ", helpLink(it.code, "What to do")), h("div", { class: "next" }, suggestions(it))]);
   const title = "Services that hold back garbage collection";
   return panel(
     "Garbage collection",

@@ -18,8 +18,8 @@ export const title = () => "Members";
 
 export function page() {
   // Only a leader responds to these.
-  const ofLeader = () => (members.value?.leader ? [command("pd-ctl member"), command("pd-ctl member leader show")] : []);
-  const commands = panel("Commands", h("div", { class: "next" }, command("pd-ctl health"), ofLeader));
+  const ofLeader = () => (members.value?.leader ? [command("pd-ctl -o table member"), command("pd-ctl member leader show")] : []);
+  const commands = panel("Commands", h("div", { class: "next" }, command("pd-ctl -o table health"), ofLeader));
   return [group(), h("div", { class: "columns" }, h("div", null, tidbServers(), garbage(), changes()), h("div", null, timestamps(), commands))];
 }
 

@@ -65,7 +65,7 @@ export function page(place, wrong) {
       "div",
       { class: "columns" },
       rates(),
-      panel("Commands", h("div", { class: "next" }, command("pd-ctl operator show"), command("pd-ctl operator history"))),
+      panel("Commands", h("div", { class: "next" }, command("pd-ctl -o table operator show"), command("pd-ctl -o table operator history"))),
     ),
   ];
 }

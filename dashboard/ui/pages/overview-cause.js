@@ -3,13 +3,15 @@
 import { each, h } from "../lib/dom.js";
 import { bytes, clock, count, span } from "../lib/format.js";
 import { now } from "../live.js";
-import { command, groupBy, headline, helpLink, kind, mark, since, subjectPlace, subjects, subjectText, suggestions, until } from "../parts.js";
+import { command, groupBy, headline, helpLink, mark, severityOf, since, subjectPlace, subjects, subjectText, suggestions, until } from "../parts.js";
 
 /** @typedef {import("../types.d.ts").Check} Check */
 /** @typedef {{row: string, checks: Check[]}} Cause has the worst check first */
 
 /** Most subjects that a check names, and most checks of one cause. */
 const SHOWN = 6;
+/** Most tables that the server names in a check. */
+const TABLES_MAX = 5;
 /** Two ages that differ by less than this count as equal, because they are measured at slightly different times. */
 const SAME_AGE_MS = 5_000;
 
@@ -36,7 +38,7 @@ const placeOf = ({ location, cause, subjects }) => subjectPlace(location ? { sto
 /** @param {import("../lib/dom.js").Signal<Cause>} item */
 export function cause(item) {
   const worst = () => item.value.checks[0];
-  const [severity, place] = [() => kind(worst()), () => placeOf(worst())];
+  const [severity, place] = [() => severityOf(worst()), () => placeOf(worst())];
   const age = () => {
     const { since_ms, since_latest_ms } = worst();
     return since_ms ? `for ${since_latest_ms ? "at least " : ""}${span(Math.max(1_000, now.value - (since_latest_ms ?? since_ms)))}` : "";
@@ -88,11 +90,6 @@ function check(read) {
     ];
     return parts.filter((part) => part.length).flatMap((part, at) => (at ? [" · ", ...part] : part));
   };
-  const tables = () => {
-    const { tables, more, all_regions } = read();
-    if (!tables?.length) return "";
-    return all_regions ? "Affects all tables" : `Affects ${tables.join(", ")}${more > 0 || tables.length >= 5 ? " and possibly others" : ""}`;
-  };
   const more = () => {
     const left = read().more + Math.max(0, read().subjects.length - SHOWN);
     return left > 0 ? `and ${count(left)} more` : "";
@@ -102,9 +99,17 @@ function check(read) {
     { class: "check" },
     h("p", { class: "summary" }, () => read().summary),
     h("p", { class: "meta" }, meta),
-    h("p", { class: "affects" }, tables),
+    h("p", { class: "affects" }, () => affected(read())),
     h("p", { class: "subjects" }, subjects(() => read().subjects.slice(0, SHOWN)), more),
   );
+}
+
+/** The affected tables, in the same words as `pd-ctl status`. They come from only the Regions in `subjects`. @param {Check} check */
+export function affected({ tables, subjects, more, all_regions }) {
+  if (!tables?.length) return "";
+  if (all_regions) return "Affects all tables";
+  if (more > 0) return `Affects at least ${tables.join(", ")}, judging by only ${subjects.length} of these regions`;
+  return `Affects ${tables.length >= TABLES_MAX ? "at least " : ""}${tables.join(", ")}`;
 }
 
 /** When a problem began. After a change of PD's leader, only a period may be known. @param {Check} check */

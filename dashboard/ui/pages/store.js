@@ -7,7 +7,7 @@ import { operators, stores } from "../live.js";
 import { ago, bar, command, empty, fact, panel, regionLink, skeleton, subjects, withTools } from "../parts.js";
 import { eventList } from "../event-list.js";
 import { pending, polled } from "../polled.js";
-import { allStores, diskSeverity, fullness, presentStores, selects, storeState, taken } from "../store-state.js";
+import { allStores, diskSeverity, fullness, isSilent, presentStores, selects, storeState, taken } from "../store-state.js";
 import { clusterPicture } from "../draw/cluster.js";
 import { storeCharts } from "./charts.js";
 import { steps } from "./operators.js";
@@ -181,16 +181,27 @@ function moves(id) {
   return withTools(box, h("a", { href: `#/operators?store=${id}` }, "All of this store"));
 }
 
-/** Offers nothing that removes a store, because these commands are copied in a hurry. @param {number} id @param {() => Store | undefined} store */
+/**
+ * The commands that make sense for a store now, each with its purpose. None removes a store, because these commands are
+ * copied in a hurry. A hold of a silent store would only delay its repair.
+ * @param {number} id @param {StoreRow | undefined} row @returns {string[][]}
+ */
+export function tasks(id, row) {
+  if (!row) return [];
+  const mayStop = !isSilent(row) && row.state !== "Tombstone";
+  return [
+    ...(mayStop ? [["Check whether it may stop", `pd-ctl ok-to-stop ${id}`], ["Reserve it for maintenance", `pd-ctl hold ${id} --for 1h`]] : []),
+    ...(isSilent(row) ? [["Explain its state", `pd-ctl why store ${id}`]] : []),
+    ["List its Regions", `pd-ctl -o table region store ${id}`],
+    ...(row.state === "Offline" ? [["Stop the drain", `pd-ctl store cancel-delete ${id}`]] : []),
+  ];
+}
+
+/** @param {number} id @param {() => Store | undefined} store */
 function commands(id, store) {
-  const task = (/** @type {string} */ name, /** @type {string} */ text) => [h("h3", null, name), command(text)];
-  const box = panel(
-    "Commands",
-    task("Check whether it may stop", `pd-ctl ok-to-stop ${id}`),
-    task("Reserve it for maintenance", `pd-ctl hold ${id} --for 1h`),
-    task("List its Regions", `pd-ctl region store ${id}`),
-    () => (store()?.row.state === "Offline" ? task("Stop the drain", `pd-ctl store cancel-delete ${id}`) : ""),
-  );
-  effect(() => (box.hidden = Boolean(stores.value) && !store()));
+  const list = h("div", { class: "tasks" });
+  each(list, () => tasks(id, store()?.row), ([, text]) => text, (item) => h("div", null, h("h3", null, item.peek()[0]), command(item.peek()[1])));
+  const box = panel("Commands", list);
+  effect(() => (box.hidden = !store()));
   return box;
 }

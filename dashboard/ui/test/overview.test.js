@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { arrow } from "../draw/arrows.js";
 import { RECENT_MS, movesOf } from "../moves.js";
-import { causes } from "../pages/overview-cause.js";
+import { affected, causes } from "../pages/overview-cause.js";
 import { hottestTables } from "../pages/overview-tables.js";
 
 test("checks with the same headline share an entry, and those of an older server do not", () => {
@@ -37,4 +37,9 @@ test("operators add up to moves between stores, also for a minute after they hav
 test("tables are ranked by their summed load, and idle ones are left out", () => {
   const row = (id, written_bytes) => ({ id, keyspace: null, name: `table ${id}`, totals: { load: { written_bytes } } });
   assert.deepEqual(hottestTables([row(1, 5), row(2, 0), row(3, 9)], "writes").map((it) => it.place), ["#/table/3", "#/table/1"]);
+});
+
+test("tables from a sample of Regions say so", () => {
+  const check = (more) => ({ tables: ["shop.orders"], subjects: Array(50).fill({ region: 1 }), more });
+  assert.deepEqual([0, 2_233].map(check).map(affected), ["Affects shop.orders", "Affects at least shop.orders, judging by only 50 of these regions"]);
 });

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { tasks } from "../pages/store.js";
 import { assess, overloads, selects } from "../store-state.js";
 import { hostOf, troubleFirst, zoneLabel, zones } from "../zones.js";
 
@@ -48,4 +49,15 @@ test("zones are sorted by name, or with trouble first, and stores without labels
   assert.deepEqual(names(troubleFirst(zones(all, "zone"))), ["z4", "z3", "z2", "z10", "No zone"]);
   const plain = assess([store(1, "", { labels: {}, address: "[::1]:20160" })], null);
   assert.deepEqual([names(zones(plain, zoneLabel(plain))), hostOf(plain[0])], [["All stores"], "[::1]"]);
+});
+
+test("only a running store is offered a stop or a hold", () => {
+  const offersStop = (more) => tasks(1, store(1, "z1", more)).some(([, text]) => /ok-to-stop|hold/.test(text));
+  const states = [{}, { liveness: "Disconnected" }, { liveness: "Down" }, { liveness: "Unknown", state: "Tombstone" }];
+  assert.deepEqual(states.map(offersStop), [true, false, false, false]);
+});
+
+test("a store is up, disconnected or down, as in pd-ctl", () => {
+  const all = ["Connected", "Disconnected", "Down"].map((liveness) => words(store(1, "z1", { liveness }))[0].split(" ")[0]);
+  assert.deepEqual(all, ["Up", "Disconnected", "Down"]);
 });

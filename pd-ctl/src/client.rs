@@ -60,10 +60,10 @@ pub struct Reply {
     pub status: StatusCode,
     pub body: String,
     /// Whether the response says that nothing was changed.
-    is_undone: bool,
+    pub is_undone: bool,
     /// Whether the server does not know the path. If only the requested object does not exist, the API
     /// responds in JSON.
-    is_unknown_path: bool,
+    pub is_unknown_path: bool,
 }
 
 /// Parses a list of members such as `127.0.0.1:2379,pd://pd-2:2379`. An error names the part that is not a

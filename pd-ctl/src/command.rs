@@ -156,6 +156,11 @@ impl Args {
         self.flags.contains_key(name)
     }
 
+    /// The filter of `--jq`, unless it is empty.
+    pub fn jq(&self) -> Option<&str> {
+        self.flag("jq").filter(|filter| !filter.is_empty())
+    }
+
     pub fn word(&self, at: usize) -> Option<&str> {
         self.words.get(at).map(String::as_str)
     }

@@ -2,9 +2,11 @@
 
 use serde_json::{Value, json};
 
+use crate::failure::Failure;
 use crate::session::Session;
-use crate::table::{self, Columns};
+use crate::table::{self, Layout};
 use crate::table_names::TableNames;
+use crate::{jq, units};
 
 #[derive(Debug, Clone)]
 pub struct CommandOutput {
@@ -20,10 +22,9 @@ pub struct CommandOutput {
 /// held only once.
 #[derive(Debug, Clone)]
 pub struct Data {
-    /// The JSON, if the text is something else.
+    /// The JSON, if the text is already for people. `-o table` then shows that text.
     pub json: Option<String>,
-    /// The columns to show in a table, for lists that we know.
-    pub columns: Option<&'static Columns>,
+    pub layout: Option<&'static Layout>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,12 +37,9 @@ pub enum Form {
 }
 
 impl Form {
-    /// The form that `-o` selects.
-    pub fn named(name: Option<&str>) -> Option<Form> {
-        match name {
-            None => Some(Form::Usual),
-            Some(name) => input::choose(name, &[("json", Form::Json), ("table", Form::Table)]),
-        }
+    /// The form that `-o` or `PD_OUTPUT` selects.
+    pub fn named(name: &str) -> Option<Form> {
+        input::choose(name, &[("json", Form::Json), ("table", Form::Table)])
     }
 }
 
@@ -51,43 +49,45 @@ impl CommandOutput {
     }
 
     /// JSON that is printed unchanged, with a newline after it.
-    pub fn json(mut body: String, columns: Option<&'static Columns>) -> CommandOutput {
+    pub fn json(mut body: String, layout: Option<&'static Layout>) -> CommandOutput {
         body.push('\n');
-        CommandOutput { text: body, data: Some(Data { json: None, columns }), code: 0 }
+        CommandOutput { text: body, data: Some(Data { json: None, layout }), code: 0 }
     }
 
     /// JSON that ends in exactly one newline.
-    pub fn json_trimmed(mut body: String, columns: Option<&'static Columns>) -> CommandOutput {
+    pub fn json_trimmed(mut body: String, layout: Option<&'static Layout>) -> CommandOutput {
         body.truncate(body.trim_end().len());
-        CommandOutput::json(body, columns)
+        CommandOutput::json(body, layout)
     }
 
     /// A text for people, and the JSON from which it was made.
     pub fn with_json(text: String, json: String) -> CommandOutput {
-        CommandOutput { text, data: Some(Data { json: Some(json), columns: None }), code: 0 }
+        CommandOutput { text, data: Some(Data { json: Some(json), layout: None }), code: 0 }
     }
 
-    /// Like [`Self::with_json`], for a text that is already a table.
-    pub fn listing(form: Form, text: String, json: String) -> CommandOutput {
-        if form == Form::Table { CommandOutput::words(text) } else { CommandOutput::with_json(text, json) }
+    /// Applies a jq filter. A response that is only a message stays as it is.
+    pub fn filtered(self, filter: &str) -> Result<CommandOutput, Failure> {
+        let Some(data) = &self.data else { return Ok(self) };
+        let text = jq::filter(filter, data.json.as_ref().unwrap_or(&self.text))? + "\n";
+        Ok(CommandOutput { text, data: None, code: self.code })
     }
 
     /// Turns a list of Regions into its table already, because that needs the names of tables from the
     /// server.
     pub async fn with_table_names(self, session: &Session) -> CommandOutput {
-        let has_keys =
-            |data: &&Data| session.form == Form::Table && data.columns.is_some_and(Columns::decodes_keys);
-        let Some(data) = self.data.as_ref().filter(has_keys) else { return self };
-        let Ok(value) = serde_json::from_str::<Value>(data.json.as_ref().unwrap_or(&self.text)) else {
+        let layout = self.data.as_ref().and_then(|data| data.layout);
+        if session.form != Form::Table || !layout.is_some_and(Layout::decodes_keys) {
             return self;
-        };
-        CommandOutput::words(table::of(&value, data.columns, &TableNames::ask(session, &value).await))
+        }
+        let Ok(value) = serde_json::from_str::<Value>(&self.text) else { return self };
+        let names = TableNames::ask(session, &value).await;
+        CommandOutput::words(table::of(&value, layout, &names, units::now_ms()))
     }
 
     pub fn shown(self, form: Form) -> String {
         let CommandOutput { text, data, .. } = self;
         match (form, data) {
-            (Form::Usual, _) | (Form::Table, None) => text,
+            (Form::Usual, _) | (Form::Table, None | Some(Data { json: Some(_), .. })) => text,
             (Form::Json, None) => format!("{}\n", json!({ "message": text.trim_end() })),
             (Form::Json, Some(data)) => {
                 let mut json = data.json.unwrap_or(text);
@@ -96,8 +96,8 @@ impl CommandOutput {
                 json
             }
             (Form::Table, Some(data)) => {
-                match serde_json::from_str::<Value>(data.json.as_ref().unwrap_or(&text)) {
-                    Ok(value) => table::of(&value, data.columns, &TableNames::default()),
+                match serde_json::from_str::<Value>(&text) {
+                    Ok(value) => table::of(&value, data.layout, &TableNames::default(), units::now_ms()),
                     // This is not JSON after all. The text is better than nothing.
                     Err(_) => text,
                 }
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn forms_are_named_in_any_letter_case() {
-        let named = ["json", "JSON", "Table", "xml"].map(|name| Form::named(Some(name)));
+        let named = ["json", "JSON", "Table", "xml"].map(Form::named);
         assert_eq!(named, [Some(Form::Json), Some(Form::Json), Some(Form::Table), None]);
     }
 
@@ -125,6 +125,6 @@ mod tests {
         assert_eq!(words, ["Success!\n", "{\"message\":\"Success!\"}\n", "Success!\n"]);
         let shown =
             forms.map(|form| CommandOutput::with_json("well\n".into(), "{\"a\":1}\n".into()).shown(form));
-        assert_eq!(shown, ["well\n", "{\"a\":1}\n", "NAME  VALUE\na     1\n"]);
+        assert_eq!(shown, ["well\n", "{\"a\":1}\n", "well\n"]);
     }
 }

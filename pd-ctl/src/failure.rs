@@ -3,7 +3,9 @@
 use http::StatusCode;
 
 pub const FAILED: u8 = 1;
-pub const TRY_AGAIN: &str = "try again in a few seconds";
+/// The error code for tikv/pd's plain response to an unknown path, which has none of its own.
+pub const UNKNOWN_PATH: &str = "UNKNOWN_PATH";
+const TRY_AGAIN: &str = "try again in a few seconds";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
@@ -18,6 +20,8 @@ pub struct Failure {
     pub code: u8,
     /// The cause, for commands that handle causes differently.
     pub kind: FailureKind,
+    /// The server's code, such as `BUSY` or tikv/pd's `ErrStoreNotFound`.
+    pub error_code: Option<String>,
     /// True if the request could not have changed anything.
     pub is_read: bool,
 }
@@ -55,6 +59,7 @@ impl Failure {
             shows: Shows::Words,
             code: FAILED,
             kind: FailureKind::Typed,
+            error_code: None,
             is_read: false,
         }
     }
@@ -82,10 +87,27 @@ impl Failure {
 
     /// The advice for the user. If none was set, it depends on the command that was typed.
     pub fn advice_for(&self, command: &str) -> String {
-        let root = command.split(' ').next().unwrap_or_default();
         if let Some(advice) = &self.advice {
             return advice.clone();
         }
+        match self.error_code.as_deref() {
+            Some("NOT_BOOTSTRAPPED" | "ErrNotBootstrapped") => {
+                "the cluster is empty until its first store has started, so start one with this PD as its endpoint"
+                    .to_owned()
+            }
+            Some("BUSY") => TRY_AGAIN.to_owned(),
+            Some(UNKNOWN_PATH) => format!("nothing has that name; see `pd-ctl {command} --help`"),
+            Some("ErrReservedGCBarrierID") => {
+                "gc_worker is the transaction safe point, which cannot be deleted".to_owned()
+            }
+            Some(_) | None => self.advice_by_kind(command),
+        }
+    }
+
+    /// Texts decide only where no code tells the causes apart. For example, a shadow responds with 403 too, and
+    /// 503 usually means that there is no leader.
+    fn advice_by_kind(&self, command: &str) -> String {
+        let root = command.split(' ').next().unwrap_or_default();
         match self.kind {
             // A command that asks several members can get this text, too. So it counts for every kind of
             // failure.
@@ -97,29 +119,19 @@ impl Failure {
                 "see the usage above".to_owned()
             }
             FailureKind::Typed => format!("see `pd-ctl {command} --help`"),
-            FailureKind::Refused(_) if self.says(&["not bootstrapped", "no store has ever started"]) => {
-                "the cluster is empty until its first store has started, so start one with this PD as its endpoint"
-                    .to_owned()
-            }
             FailureKind::Refused(_) | FailureKind::NoEndpoint
                 if self.says(&["serves TLS only", "requires a client certificate"]) =>
             {
                 "this member requires TLS: pass --cacert, --cert and --key".to_owned()
             }
-            FailureKind::Refused(_) if self.says(&["preparing to continue alone", "another forecast"]) => {
+            FailureKind::Refused(_) if self.says(&["preparing to continue alone"]) => {
                 TRY_AGAIN.to_owned()
             }
             FailureKind::Refused(_) if self.says(&["server not started"]) => {
                 "start the members that it is waiting for, or check that their URLs are correct".to_owned()
             }
-            FailureKind::Refused(_) if self.says(&["404 page not found"]) => {
-                format!("nothing has that name; see `pd-ctl {command} --help`")
-            }
-            FailureKind::Refused(_) if self.says(&["ErrReservedGCBarrierID"]) => {
-                "gc_worker is the transaction safe point, which cannot be deleted".to_owned()
-            }
-            FailureKind::Refused(_) if self.says(&["unknown StoreState"]) => {
-                "valid states are up, offline and tombstone".to_owned()
+            FailureKind::Refused(StatusCode::BAD_REQUEST) if command == "store check" => {
+                "valid states are up, offline, tombstone, disconnected and down".to_owned()
             }
             FailureKind::Refused(StatusCode::SERVICE_UNAVAILABLE) if root == "health" => {
                 "a majority of the members must be running. Try again, or try other members with -u URL,URL".to_owned()
@@ -151,11 +163,13 @@ impl Failure {
 /// The command that lists the objects which `command` is about, and what it shows.
 fn list(command: &str) -> &'static str {
     match command.split(' ').next().unwrap_or_default() {
-        "store" | "stores" | "label" | "unsafe" => "`pd-ctl store` lists the stores and their states",
+        "store" | "stores" | "label" | "unsafe" => {
+            "`pd-ctl -o table store` lists the stores and their states"
+        }
         "region" => "`pd-ctl region` lists the regions, and `pd-ctl region key KEY` finds one",
-        "member" => "`pd-ctl member` lists the members",
+        "member" => "`pd-ctl -o table member` lists the members",
         "operator" => {
-            "`pd-ctl operator show` lists the running operators, and `pd-ctl why region ID` explains why a region has none"
+            "`pd-ctl -o table operator show` lists the running operators, and `pd-ctl why region ID` explains why a region has none"
         }
         "scheduler" => "`pd-ctl scheduler show` lists the schedulers",
         "keyspace" => "`pd-ctl keyspace list` lists the keyspaces and their states",
@@ -164,7 +178,7 @@ fn list(command: &str) -> &'static str {
         }
         "config" => "`pd-ctl config show all` lists every setting with its value",
         "resource-manager" => "`pd-ctl resource-manager config controller show` lists the settings",
-        "service-gc-safepoint" => "`pd-ctl service-gc-safepoint` lists the safe points",
+        "service-gc-safepoint" => "`pd-ctl -o table service-gc-safepoint` lists the safe points",
         "status" => "`pd-ctl health` shows which members are healthy",
         _ => "`pd-ctl status` shows the health of the cluster",
     }
@@ -173,7 +187,7 @@ fn list(command: &str) -> &'static str {
 /// The advice for a command that a member has suggested. For commands that list objects, it also says what
 /// they show.
 pub fn next(command: &str) -> String {
-    match command.strip_prefix("pd-ctl ") {
+    match command.strip_prefix("pd-ctl ").map(|rest| rest.trim_start_matches("-o table ")) {
         Some(root @ ("store" | "region" | "member")) => list(root).to_owned(),
         Some(_) | None => format!("`{command}` shows more"),
     }
@@ -203,10 +217,10 @@ mod tests {
     #[test]
     fn an_error_comes_with_advice() {
         let read = Failure { is_read: true, ..Failure::refused(StatusCode::NOT_FOUND, "") };
-        assert_eq!(read.advice_for("store"), "`pd-ctl store` lists the stores and their states");
-        let words = "[400] \"unknown StoreState: Down\"";
-        let advice = Failure::refused(StatusCode::BAD_REQUEST, words).advice_for("store");
-        assert_eq!(advice, "valid states are up, offline and tombstone");
+        assert_eq!(read.advice_for("store"), "`pd-ctl -o table store` lists the stores and their states");
+        let words = "[400] \"unknown StoreState: Bogus\"";
+        let advice = Failure::refused(StatusCode::BAD_REQUEST, words).advice_for("store check");
+        assert!(advice.starts_with("valid states are up, "), "{advice}");
         let advice = Failure::refused(StatusCode::BAD_REQUEST, "").advice_for("config placement-rules save");
         assert!(advice.ends_with("`pd-ctl config placement-rules show` lists the rules"), "{advice}");
     }
@@ -226,7 +240,7 @@ mod tests {
 
     #[test]
     fn a_command_that_is_named_is_reported_with_what_it_does() {
-        assert_eq!(next("pd-ctl store"), "`pd-ctl store` lists the stores and their states");
+        assert_eq!(next("pd-ctl store"), "`pd-ctl -o table store` lists the stores and their states");
         assert_eq!(next("pd-ctl why store 4"), "`pd-ctl why store 4` shows more");
     }
 }

@@ -1,16 +1,21 @@
 //! Help texts in the layout of tikv/pd's `pd-ctl`, except that the top level groups its commands by task.
 
 use crate::command::{Command, Flag};
+use crate::examples;
 use crate::parser::{GLOBAL_FLAGS, ROOT_FLAGS};
 
 /// The whole help of a command. `path` leads from the root to the command.
 pub fn of(root: &Command, path: &[&str]) -> String {
     let about = root.at(path).about;
-    format!("{about}\n\n{}", usage(root, path))
+    format!("{about}\n\n{}", usage_with(root, path, &examples::of(root, path)))
 }
 
-/// The help without its first line. It is shown after a wrong command.
+/// The help without its first line and examples. It is shown after a wrong command.
 pub fn usage(root: &Command, path: &[&str]) -> String {
+    usage_with(root, path, "")
+}
+
+fn usage_with(root: &Command, path: &[&str], examples: &str) -> String {
     let command = root.at(path);
     let full = std::iter::once(root.name).chain(path.iter().copied()).collect::<Vec<_>>().join(" ");
     let mut text = "Usage:\n".to_owned();
@@ -21,6 +26,7 @@ pub fn usage(root: &Command, path: &[&str]) -> String {
     if !command.children.is_empty() {
         text.push_str(&format!("  {full} [command]\n"));
     }
+    text.push_str(examples);
     let sections = command.sections();
     let width =
         sections.iter().flat_map(|(_, children)| children).map(|child| child.name.len()).max().unwrap_or(0);
@@ -74,7 +80,7 @@ mod tests {
     fn the_everyday_commands_come_first() {
         let help = of(&ROOT, &[]);
         assert!(help.contains("[command]\n\nEveryday Commands:\n  status "), "{help}");
-        assert!(of(&ROOT, &["plan"]).contains("[command]\n\nAvailable Commands:\n  drain "));
+        assert!(of(&ROOT, &["plan"]).contains("\n\nAvailable Commands:\n  drain "));
     }
 
     /// `make generate` writes the list, which has the first two levels of commands.

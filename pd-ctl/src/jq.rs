@@ -22,14 +22,22 @@ const WHOLE_MAX: f64 = 1e17;
 
 /// Filters JSON. The result has one compact value per line, as `jq -c` prints it.
 pub fn filter(code: &str, json: &str) -> Result<String, Failure> {
-    let input = read::parse_single(json.as_bytes())
-        .map_err(|error| Failure::local(format!("the response is not JSON: {error}\n")))?;
+    evaluate(code, Some(json))
+}
+
+/// Fails if the filter is invalid.
+pub fn check(code: &str) -> Result<(), Failure> {
+    evaluate(code, None).map(drop)
+}
+
+/// Without JSON, this only compiles the filter.
+fn evaluate(code: &str, json: Option<&str>) -> Result<String, Failure> {
     let wrong = || Failure::typed(format!("--jq: {code:?} is not a valid jq filter\n"));
     let mut body = load::parse(code, |parser| parser.term()).ok_or_else(wrong)?;
     rewrite::rewrite(&mut body);
     // The loader accepts a parsed filter only as a definition.
     let main = Def { name: "_main", args: vec!["$ENV"], body };
-    let lines = json.matches('\n').count().to_string();
+    let lines = json.unwrap_or_default().matches('\n').count().to_string();
     let own = load::parse(DEFINITIONS, |parser| parser.defs()).unwrap_or_default();
     let mut defs: Vec<Def<&str>> =
         jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own).collect();
@@ -44,6 +52,9 @@ pub fn filter(code: &str, json: &str) -> Result<String, Failure> {
     let call = File { code: "_main(env)", path: () };
     let modules = Loader::new(defs).load(&arena, call).map_err(|_| wrong())?;
     let program = Compiler::default().with_funs(funs).compile(modules).map_err(|_| wrong())?;
+    let Some(json) = json else { return Ok(String::new()) };
+    let input = read::parse_single(json.as_bytes())
+        .map_err(|error| Failure::local(format!("the response is not JSON: {error}\n")))?;
     let failed = |error: Error| Failure::typed(format!("--jq: {error}\n"));
     let context = Ctx::<JqData>::new(&program.lut, Vars::new([]));
     let mut shown = String::new();

@@ -7,6 +7,7 @@ mod client;
 mod command;
 mod command_output;
 mod completion;
+mod examples;
 mod failure;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;

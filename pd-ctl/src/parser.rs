@@ -7,9 +7,11 @@
 mod tests;
 mod unknown;
 
+use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction};
 
 use crate::command::{Args, Command, Flag};
+use crate::completion::values;
 use crate::failure::Failure;
 use crate::unsupported;
 
@@ -18,13 +20,18 @@ pub use unknown::suggest_subcommand;
 /// Address of PD if the user gives none.
 pub const DEFAULT_PD: &str = "http://127.0.0.1:2379";
 
-pub const GLOBAL_FLAGS: [Flag; 6] = [
+pub const GLOBAL_FLAGS: [Flag; 7] = [
     Flag::text("cacert", None, "path of file that contains list of trusted SSL CAs"),
     Flag::text("cert", None, "path of file that contains X509 certificate in PEM format"),
+    Flag::text("jq", None, "filter the JSON of the response with this jq query"),
     Flag::text("key", None, "path of file that contains X509 key in PEM format"),
     Flag {
         short: Some('o'),
-        ..Flag::text("output", None, "output format, json or table (default: the same as tikv/pd's)")
+        ..Flag::text(
+            "output",
+            None,
+            "output format, json or table (default: PD_OUTPUT, or else the same as tikv/pd's)",
+        )
     },
     Flag::text(
         "user",
@@ -199,7 +206,7 @@ fn wrong_flag(words: String) -> Failure {
 
 /// The catalog as a clap command, for completions, suggestions and the manual page.
 pub fn clap_of(root: &Command) -> clap::Command {
-    let mut command = of(root);
+    let mut command = of(root, &[]);
     for flag in ROOT_FLAGS {
         command = command.arg(arg(&flag));
     }
@@ -209,18 +216,20 @@ pub fn clap_of(root: &Command) -> clap::Command {
     command.arg(Arg::new("help").short('h').long("help").action(ArgAction::SetTrue).global(true))
 }
 
-fn of(command: &Command) -> clap::Command {
+fn of(root: &Command, path: &[&'static str]) -> clap::Command {
+    let command = root.at(path);
     let mut made = clap::Command::new(command.name)
         .about(command.about)
         .disable_help_flag(true)
         .disable_help_subcommand(true)
         .disable_version_flag(true)
-        .subcommands(command.children.iter().map(of));
+        .subcommands(command.children.iter().map(|child| of(root, &[path, &[child.name]].concat())));
     for flag in &command.flags {
         made = made.arg(arg(flag));
     }
     if command.runs() {
-        made = made.arg(Arg::new("words").num_args(0..).help(command.usage));
+        let words = Arg::new("words").num_args(0..).help(command.usage);
+        made = made.arg(offering(words, &values::of_argument(root, path)));
     }
     made
 }
@@ -231,7 +240,11 @@ fn arg(flag: &Flag) -> Arg {
         arg = arg.short(short);
     }
     match flag.value {
-        Some(_) => arg.action(ArgAction::Set),
+        Some(_) => offering(arg.action(ArgAction::Set), values::of_flag(flag.name)),
         None => arg.action(ArgAction::SetTrue),
     }
+}
+
+fn offering(arg: Arg, values: &[&'static str]) -> Arg {
+    if values.is_empty() { arg } else { arg.value_parser(PossibleValuesParser::new(values.iter().copied())) }
 }

@@ -10,8 +10,8 @@ use crate::client::{LOOK_FIRST, Reply};
 use crate::command_output::CommandOutput;
 use crate::failure::{self, Failure};
 use crate::session::Session;
-use crate::table::Columns;
-use crate::{jq, units};
+use crate::table::Layout;
+use crate::units;
 
 #[derive(Debug, Clone)]
 pub struct ApiRequest {
@@ -30,10 +30,8 @@ pub struct ApiRequest {
     pub trims: bool,
     /// How a successful response is shown.
     pub show: Show,
-    /// The columns for `-o table`.
-    pub columns: Option<&'static Columns>,
-    /// A jq filter for the response.
-    pub jq: Option<String>,
+    /// The layout for `-o table`.
+    pub layout: Option<&'static Layout>,
     /// How the error names the requested Region. The server returns an empty Region if it knows none.
     pub region: Option<String>,
 }
@@ -67,8 +65,7 @@ impl ApiRequest {
             on_stderr: false,
             trims: false,
             show: Show::Body,
-            columns: None,
-            jq: None,
+            layout: None,
             region: None,
         }
     }
@@ -108,14 +105,8 @@ impl ApiRequest {
     }
 
     #[must_use]
-    pub fn columns(self, columns: &'static Columns) -> ApiRequest {
-        ApiRequest { columns: Some(columns), ..self }
-    }
-
-    /// Sets a jq filter, if one is given that is not empty.
-    #[must_use]
-    pub fn filtered(self, jq: Option<&str>) -> ApiRequest {
-        ApiRequest { jq: jq.filter(|jq| !jq.is_empty()).map(str::to_owned), ..self }
+    pub fn layout(self, layout: &'static Layout) -> ApiRequest {
+        ApiRequest { layout: Some(layout), ..self }
     }
 
     /// Sends the request. If no member responds or one refuses, the error has the same text as in tikv/pd.
@@ -133,41 +124,44 @@ impl ApiRequest {
         if !reply.status.is_success() {
             return Err(self.refusal(&reply));
         }
-        self.respond(reply.body)
+        Ok(self.respond(reply.body))
     }
 
     fn refusal(&self, reply: &Reply) -> Failure {
         let error = serde_json::from_str::<ApiError>(&reply.body).ok();
         let words = match &error {
+            // The API's name for the duration means nothing to somebody who has typed the flag.
+            Some(error) if error.field.as_deref() == Some("for_s") => {
+                units::plain(&error.message.replace("for_s", "--for"))
+            }
             Some(error) => units::plain(&error.message),
             None if self.trims => format!("[{}] {}", reply.status.as_u16(), reply.body.trim()),
             None => format!("[{}] {}", reply.status.as_u16(), reply.body),
         };
         let failure = Failure::refused(reply.status, format!("{}{words}\n", self.failed));
         let is_read = self.method == Method::GET || self.path.ends_with("?dry-run=1");
-        let failure = Failure { on_stderr: self.on_stderr, is_read, ..failure };
+        let error_code = match &error {
+            Some(error) => error.code.clone(),
+            None if reply.is_unknown_path => Some(failure::UNKNOWN_PATH.to_owned()),
+            None => tikv_pd_code(&reply.body),
+        };
+        let failure = Failure { on_stderr: self.on_stderr, is_read, error_code, ..failure };
         match error {
             _ if !is_read && reply.may_be_done(&self.method) => failure.advise(LOOK_FIRST),
             Some(ApiError { next: Some(next), .. }) => failure.advise(failure::next(&units::plain(&next))),
-            // The usual advice after status 503 is about a missing leader.
-            Some(ApiError { code: Some(code), .. }) if code == "BUSY" => failure.advise(failure::TRY_AGAIN),
             Some(_) | None => failure,
         }
     }
 
-    fn respond(&self, body: String) -> Result<CommandOutput, Failure> {
-        if let Some(filter) = &self.jq {
-            let body = if self.show == Show::Stores { without_state_numbers(&body) } else { body };
-            return Ok(CommandOutput::words(format!("{}\n", jq::filter(filter, &body)?)));
-        }
-        Ok(match self.show {
-            Show::Body => CommandOutput::json(body, self.columns),
-            Show::Trimmed => CommandOutput::json_trimmed(body, self.columns),
-            Show::Stores => CommandOutput::json_trimmed(without_state_numbers(&body), self.columns),
+    fn respond(&self, body: String) -> CommandOutput {
+        match self.show {
+            Show::Body => CommandOutput::json(body, self.layout),
+            Show::Trimmed => CommandOutput::json_trimmed(body, self.layout),
+            Show::Stores => CommandOutput::json_trimmed(without_state_numbers(&body), self.layout),
             Show::Done => CommandOutput::words("Success!\n"),
             Show::ServerText => CommandOutput::words(format!("Success! {}\n", body.trim().trim_matches('"'))),
             Show::RawServerText => CommandOutput::words(format!("Success! {body}\n")),
-        })
+        }
     }
 }
 
@@ -176,7 +170,14 @@ impl ApiRequest {
 struct ApiError {
     code: Option<String>,
     message: String,
+    field: Option<String>,
     next: Option<String>,
+}
+
+/// The code in an error of the API v1, such as `"[PD:core:ErrStoreNotFound]store 9 not found"`.
+fn tikv_pd_code(body: &str) -> Option<String> {
+    let (code, _) = body.split_once("[PD:")?.1.split_once(']')?;
+    code.rsplit(':').next().map(str::to_owned)
 }
 
 /// Removes the fields `state` and `node_state` from indented JSON. They are never the last fields of an
@@ -207,7 +208,33 @@ pub fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{escaped, without_state_numbers};
+    use super::{ApiRequest, Reply, StatusCode, escaped, without_state_numbers};
+
+    #[test]
+    fn the_advice_follows_the_code_of_an_error_and_not_its_text() {
+        let refusal = |status, body: &str, is_unknown_path| {
+            let status = StatusCode::from_u16(status).unwrap();
+            ApiRequest::get("/").refusal(&Reply {
+                status,
+                body: body.into(),
+                is_undone: true,
+                is_unknown_path,
+            })
+        };
+        for (status, body, advice) in [
+            (500, r#""[PD:cluster:ErrNotBootstrapped]x""#, "the cluster is empty"),
+            (503, r#"{"code": "NOT_BOOTSTRAPPED", "message": "x"}"#, "the cluster is empty"),
+            (503, r#"{"code": "BUSY", "message": "x"}"#, "try again in a few seconds"),
+            (400, r#""[PD:gc:ErrReservedGCBarrierID]x""#, "gc_worker is"),
+            (400, r#""no label is called not bootstrapped""#, "`pd-ctl -o table store` lists"),
+        ] {
+            let found = refusal(status, body, false).advice_for("store");
+            assert!(found.starts_with(advice), "{body}: {found}");
+        }
+        assert!(refusal(404, "x", true).advice_for("store").starts_with("nothing has that name"));
+        let too_long = r#"{"code": "BAD_PARAMETER", "message": "for_s is 0", "field": "for_s"}"#;
+        assert_eq!(refusal(400, too_long, false).words, "--for is 0\n");
+    }
 
     #[test]
     fn only_numbers_of_states_go() {

@@ -12,13 +12,13 @@ use tokio::runtime::Runtime;
 
 use crate::catalog::ROOT;
 use crate::client::{self, Http};
-use crate::command::{Args, Command, Work};
+use crate::command::{Args, Work};
 use crate::command_output::{CommandOutput, Form};
 use crate::failure::{FAILED, Failure, Shows};
 use crate::parser::{self, DEFAULT_PD, Typed};
 use crate::session::Session;
 use crate::units::{plain, plain_lines};
-use crate::{help, shell, standard_input};
+use crate::{help, jq, shell, standard_input};
 
 /// Runs one command, the commands on standard input, or the shell. Returns the exit code.
 pub fn program(words: &[String]) -> u8 {
@@ -83,35 +83,48 @@ pub async fn execute(typed: Typed) -> u8 {
     if typed.help {
         return show(&typed.path, &help::of(&ROOT, &typed.path), 0);
     }
-    let form = Form::named(typed.args.flag("output"));
+    let form = match form(&typed, std::env::var("PD_OUTPUT").ok().as_deref()) {
+        Ok(form) => form,
+        Err(failure) => return report(&typed.path, &failure),
+    };
     if let Some(instead) = command.deprecated {
         let said = format!("Command {:?} is deprecated, {instead}", command.name);
         // tikv/pd's tool prints this before the response. With `-o`, standard output contains only the
         // response.
-        if form == Some(Form::Usual) {
+        if form == Form::Usual {
             // If this cannot be written, neither can the response, and that error is reported.
             let _ = print(&(said + "\n"));
         } else {
             eprintln!("hint: {said}");
         }
     }
-    let first = typed.args.word(0).map(str::to_owned);
-    let done = match form {
-        Some(form) => respond(command, typed.args, &typed.path, form).await.map(|response| (response, form)),
-        None => Err(Failure::typed(format!(
-            "unknown output format {:?}\n",
-            typed.args.flag("output").unwrap_or_default()
-        ))
-        .advise("-o accepts json or table")),
-    };
-    match done {
-        Ok((response, form)) => {
+    let (path, first) = (typed.path.clone(), typed.args.word(0).map(str::to_owned));
+    match respond(typed, form).await {
+        Ok(response) => {
             let code = response.code;
-            show(&typed.path, &response.shown(form), code)
+            show(&path, &response.shown(form), code)
         }
-        Err(failure) => {
-            report(&typed.path, &parser::suggest_subcommand(&ROOT, &typed.path, first.as_deref(), failure))
-        }
+        Err(failure) => report(&path, &parser::suggest_subcommand(&ROOT, &path, first.as_deref(), failure)),
+    }
+}
+
+/// The form that `-o` selects, or else `preferred`, which is the value of `PD_OUTPUT`.
+pub fn form(typed: &Typed, preferred: Option<&str>) -> Result<Form, Failure> {
+    // A preference must not wrap the help or a script in JSON, nor the result of a filter.
+    let is_fixed = typed.args.jq().is_some()
+        || !ROOT.at(&typed.path).runs()
+        || matches!(typed.path[..], ["help" | "completion", ..]);
+    let (source, name) = match (typed.args.flag("output"), preferred) {
+        (Some(name), _) => ("-o", name),
+        (None, Some(name)) if !name.is_empty() && !is_fixed => ("PD_OUTPUT", name),
+        (None, _) => return Ok(Form::Usual),
+    };
+    match Form::named(name) {
+        // A filter needs the JSON, which a table replaces.
+        Some(Form::Table) if typed.args.jq().is_some() => Ok(Form::Usual),
+        Some(form) => Ok(form),
+        None => Err(Failure::typed(format!("unknown output format {name:?}\n"))
+            .advise(format!("{source} accepts json or table"))),
     }
 }
 
@@ -121,8 +134,8 @@ pub async fn output(line: &str) -> (String, u8) {
     let run = async {
         let words = shell::words::split(line).map_err(Failure::typed)?;
         let typed = parser::parse(&ROOT, &words).map_err(|(_, failure)| failure)?;
-        let form = Form::named(typed.args.flag("output")).unwrap_or(Form::Usual);
-        let response = respond(ROOT.at(&typed.path), typed.args, &typed.path, form).await?;
+        let form = form(&typed, None)?;
+        let response = respond(typed, form).await?;
         let code = response.code;
         Ok((response.shown(form), code))
     };
@@ -131,14 +144,16 @@ pub async fn output(line: &str) -> (String, u8) {
     })
 }
 
-async fn respond(
-    command: &Command,
-    args: Args,
-    path: &[&'static str],
-    form: Form,
-) -> Result<CommandOutput, Failure> {
-    let (done, session) = match command.work {
-        Work::Group => return Ok(CommandOutput::words(help::of(&ROOT, path))),
+pub async fn respond(typed: Typed, form: Form) -> Result<CommandOutput, Failure> {
+    let Some(filter) = typed.args.jq().map(str::to_owned) else { return work(typed, form).await };
+    // A mistake in the filter must not show only after a change has been made.
+    jq::check(&filter)?;
+    work(typed, form).await?.filtered(&filter)
+}
+
+async fn work(Typed { path, args, .. }: Typed, form: Form) -> Result<CommandOutput, Failure> {
+    let (done, session) = match ROOT.at(&path).work {
+        Work::Group => return Ok(CommandOutput::words(help::of(&ROOT, &path))),
         Work::Local(work) => return work(&args),
         Work::Ask(work) => {
             let (request, session) = (work(&args)?, session(&args, form)?);
@@ -276,5 +291,37 @@ pub fn print(text: &str) -> Result<bool, Failure> {
             ..Failure::local(format!("cannot write the whole output: {error}\n"))
                 .advise("free some space for the output. If the command was a change, it has taken effect")
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Form, ROOT, form, output, parser};
+
+    #[test]
+    fn the_environment_chooses_the_form_unless_the_command_line_does() {
+        let chosen = |line: &str, preferred| {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            form(&parser::parse(&ROOT, &words).unwrap(), preferred)
+        };
+        for (line, preferred, expected) in [
+            ("store", None, Form::Usual),
+            ("store", Some(""), Form::Usual),
+            ("store", Some("table"), Form::Table),
+            ("store -o json", Some("table"), Form::Json),
+            ("store -o table", Some("xml"), Form::Table),
+            ("store --jq .count", Some("json"), Form::Usual),
+            ("completion bash", Some("json"), Form::Usual),
+            ("config", Some("json"), Form::Usual),
+        ] {
+            assert_eq!(chosen(line, preferred), Ok(expected), "{line} {preferred:?}");
+        }
+        assert!(chosen("store", Some("xml")).unwrap_err().advice.unwrap().starts_with("PD_OUTPUT accepts"));
+    }
+
+    #[tokio::test]
+    async fn an_invalid_filter_prevents_the_command() {
+        let (text, code) = output("-u ftp://nowhere keyspace create a --jq '.['").await;
+        assert!(code == 1 && text.contains("is not a valid jq filter"), "{text}");
     }
 }

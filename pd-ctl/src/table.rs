@@ -1,148 +1,79 @@
 //! Formats responses as tables.
 
+mod any;
+mod gc;
+mod known;
+mod operators;
+#[cfg(test)]
+mod tests;
+
 use serde_json::Value;
 
 use crate::table_names::TableNames;
+use crate::units;
+
+pub use gc::{GC_STATES, SERVICE_SAFE_POINTS};
+pub use known::*;
+pub use operators::OPERATORS;
+
+/// How a response that we know becomes a table.
+#[derive(Debug)]
+pub enum Layout {
+    Columns {
+        /// JSON pointer to the list in the response. If there is no list, the response itself is one row.
+        /// `*` stands for all fields of an object.
+        list: &'static str,
+        /// Each column with its header.
+        columns: &'static [(&'static str, Cell)],
+    },
+    /// For a response that is not a flat list. The function also gets the current time in ms since 1970.
+    Custom(fn(&Value, u64) -> String),
+}
 
 #[derive(Debug)]
-pub struct Columns {
-    /// JSON pointer to the list in the response. If there is no list, the response itself is one row. `*`
-    /// stands for all fields of an object.
-    pub list: &'static str,
-    /// Header of each column, and JSON pointer to the value in a row. `*` stands for all items of a list.
-    pub columns: &'static [(&'static str, &'static str)],
+pub enum Cell {
+    /// JSON pointer to the value in a row. `*` stands for all items of a list.
+    At(&'static str),
+    /// Computed from the row and the current time.
+    With(fn(&Value, u64) -> String),
+    /// The decoded keys of a Region.
+    Covers,
 }
 
-/// In place of a pointer: the labels of a store, and the decoded keys of a Region.
-const LABELS: &str = "labels";
-const COVERS: &str = "covers";
-
-impl Columns {
+impl Layout {
     pub fn decodes_keys(&self) -> bool {
-        self.columns.iter().any(|(_, path)| *path == COVERS)
+        match self {
+            Layout::Columns { columns, .. } => columns.iter().any(|(_, cell)| matches!(cell, Cell::Covers)),
+            Layout::Custom(_) => false,
+        }
     }
 }
 
-pub const STORES: Columns = Columns {
-    list: "/stores",
-    columns: &[
-        ("ID", "/store/id"),
-        ("ADDRESS", "/store/address"),
-        ("STATE", "/store/state_name"),
-        ("CAPACITY", "/status/capacity"),
-        ("AVAILABLE", "/status/available"),
-        ("LEADERS", "/status/leader_count"),
-        ("REGIONS", "/status/region_count"),
-        ("VERSION", "/store/version"),
-        ("LAST HEARTBEAT", "/status/last_heartbeat_ts"),
-        ("LABELS", LABELS),
-    ],
-};
-
-pub const REGIONS: Columns = Columns {
-    list: "/regions",
-    columns: &[
-        ("ID", "/id"),
-        ("START", "/start_key"),
-        ("END", "/end_key"),
-        ("LEADER", "/leader/store_id"),
-        ("STORES", "/peers/*/store_id"),
-        ("SIZE MiB", "/approximate_size"),
-        ("KEYS", "/approximate_keys"),
-        ("COVERS", COVERS),
-    ],
-};
-
-/// The load is that between the last two heartbeats.
-pub const REGION_LOADS: Columns = Columns {
-    list: "/regions",
-    columns: &[
-        ("ID", "/id"),
-        ("START", "/start_key"),
-        ("END", "/end_key"),
-        ("LEADER", "/leader/store_id"),
-        ("STORES", "/peers/*/store_id"),
-        ("SIZE MiB", "/approximate_size"),
-        ("KEYS", "/approximate_keys"),
-        ("WRITTEN BYTES", "/written_bytes"),
-        ("READ BYTES", "/read_bytes"),
-        ("COVERS", COVERS),
-    ],
-};
-
-pub const HOT_REGIONS: Columns = Columns {
-    list: "/as_leader/*/statistics",
-    columns: &[
-        ("REGION", "/region_id"),
-        ("LEADER", "/store_id"),
-        ("BYTES/s", "/flow_bytes"),
-        ("KEYS/s", "/flow_keys"),
-        ("QUERIES/s", "/flow_query"),
-        ("HOT DEGREE", "/hot_degree"),
-    ],
-};
-
-pub const MEMBERS: Columns = Columns {
-    list: "/members",
-    columns: &[
-        ("NAME", "/name"),
-        ("ROLE", "/role"),
-        ("ID", "/member_id"),
-        ("CLIENT URLS", "/client_urls/*"),
-        ("PEER URLS", "/peer_urls/*"),
-        ("PRIORITY", "/leader_priority"),
-        ("VERSION", "/binary_version"),
-    ],
-};
-
-pub const HEALTH: Columns = Columns {
-    list: "",
-    columns: &[
-        ("NAME", "/name"),
-        ("ID", "/member_id"),
-        ("CLIENT URLS", "/client_urls/*"),
-        ("HEALTH", "/health"),
-        ("REASON", "/reason"),
-    ],
-};
-
-/// Formats any response as a table. A list has the given columns, or the fields of its rows. An object has
-/// names and values.
-pub fn of(value: &Value, columns: Option<&Columns>, names: &TableNames) -> String {
-    if let Some(columns) = columns {
-        let header = columns.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
-        let row = |item: &Value| columns.columns.iter().map(|(_, path)| cell(item, path, names)).collect();
-        let rows = match (columns.list.split_once("/*"), value.pointer(columns.list)) {
-            (Some((object, list)), _) => {
-                let fields =
-                    value.pointer(object).and_then(Value::as_object).into_iter().flat_map(|it| it.values());
-                fields.filter_map(|field| field.pointer(list)?.as_array()).flatten().map(row).collect()
-            }
-            (None, Some(Value::Array(items))) => items.iter().map(row).collect(),
-            (None, _) => vec![row(value)],
+/// Formats any response for people. No cell contains JSON.
+pub fn of(value: &Value, layout: Option<&Layout>, names: &TableNames, now_ms: u64) -> String {
+    let (list, columns) = match layout {
+        None => return any::of(value),
+        Some(Layout::Custom(format)) => return format(value, now_ms),
+        Some(Layout::Columns { list, columns }) => (list, columns),
+    };
+    let listed: Vec<&Value> = match (list.split_once("/*"), value.pointer(list)) {
+        (Some((object, list)), _) => {
+            let lists = fields(value.pointer(object).unwrap_or(&Value::Null));
+            lists.filter_map(|(_, field)| field.pointer(list)).flat_map(items).collect()
+        }
+        (None, Some(list)) => items(list).collect(),
+        (None, None) => vec![value],
+    };
+    let row = |item: &Value| {
+        let text = |(_, cell): &(&str, Cell)| match cell {
+            Cell::At(pointer) => at(item, pointer),
+            Cell::With(compute) => compute(item, now_ms),
+            Cell::Covers => names.covered_by(item).unwrap_or_default(),
         };
-        return lines(header, rows);
-    }
-    match value {
-        Value::Array(items) if items.iter().any(Value::is_object) => {
-            let mut names: Vec<&String> = Vec::new();
-            for name in items.iter().filter_map(Value::as_object).flat_map(|fields| fields.keys()) {
-                if !names.contains(&name) {
-                    names.push(name);
-                }
-            }
-            let rows =
-                items.iter().map(|item| names.iter().map(|name| plain(&item[name.as_str()])).collect());
-            lines(names.iter().map(|name| name.to_uppercase()).collect(), rows.collect())
-        }
-        Value::Array(items) => items.iter().map(|item| plain(item) + "\n").collect(),
-        Value::Object(_) => {
-            let mut rows = Vec::new();
-            flatten("", value, &mut rows);
-            lines(vec!["NAME".into(), "VALUE".into()], rows)
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => plain(value) + "\n",
-    }
+        columns.iter().map(text).collect()
+    };
+    let header = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
+    lines(header, listed.into_iter().filter(|item| !item.is_null()).map(row).collect())
 }
 
 /// Each column is as wide as its widest cell, with two spaces between columns.
@@ -157,7 +88,8 @@ pub fn lines(header: Vec<String>, rows: Vec<Vec<String>>) -> String {
     for row in std::iter::once(&header).chain(&rows) {
         let mut line = String::new();
         for (cell, width) in row.iter().zip(&widths) {
-            line.push_str(cell);
+            // Control characters would shift the columns or move the terminal's cursor.
+            line.push_str(&units::plain(cell));
             line.extend(std::iter::repeat_n(' ', width + 2 - cell.chars().count()));
         }
         text.push_str(line.trim_end());
@@ -166,66 +98,35 @@ pub fn lines(header: Vec<String>, rows: Vec<Vec<String>>) -> String {
     text
 }
 
-fn cell(item: &Value, path: &str, names: &TableNames) -> String {
-    match path.split_once("/*") {
-        None if path == LABELS => {
-            let labels = item["store"]["labels"].as_array().into_iter().flatten();
-            labels
-                .map(|label| format!("{}={}", plain(&label["key"]), plain(&label["value"])))
-                .collect::<Vec<_>>()
-                .join(",")
-        }
-        None if path == COVERS => names.covered_by(item).unwrap_or_default(),
+/// Like [`lines`], for a fixed number of columns.
+pub fn with_header<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    lines(header.map(str::to_owned).into(), rows.into_iter().map(Vec::from).collect())
+}
+
+fn at(item: &Value, pointer: &str) -> String {
+    match pointer.split_once("/*") {
         Some((list, rest)) => {
-            let items = item.pointer(list).and_then(Value::as_array).into_iter().flatten();
-            items.map(|item| cell(item, rest, names)).collect::<Vec<_>>().join(",")
+            let listed = item.pointer(list).into_iter().flat_map(items);
+            listed.map(|item| at(item, rest)).collect::<Vec<_>>().join(",")
         }
-        None => item.pointer(path).map(plain).unwrap_or_default(),
+        None => item.pointer(pointer).map(any::cell).unwrap_or_default(),
     }
 }
 
-fn flatten(path: &str, value: &Value, rows: &mut Vec<Vec<String>>) {
-    match value {
-        Value::Object(fields) if !fields.is_empty() => {
-            for (name, field) in fields {
-                let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                flatten(&path, field, rows);
-            }
-        }
-        _ => rows.push(vec![path.to_owned(), plain(value)]),
-    }
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
-/// Formats a value, without the quotes of a string. Control characters are replaced, because they would shift
-/// the columns or move the terminal's cursor.
-fn plain(value: &Value) -> String {
-    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let text = if value.is_null() { String::new() } else { text };
-    text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
+fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::{Columns, REGIONS, TableNames};
-    use serde_json::{Value, json};
-
-    fn of(value: &Value, columns: Option<&Columns>) -> String {
-        super::of(value, columns, &TableNames::default())
-    }
-
-    #[test]
-    fn known_lists_have_their_columns() {
-        let regions = json!({"count": 1, "regions": [{"id": 7, "start_key": "", "end_key": "74",
-            "peers": [{"store_id": 1}, {"store_id": 20}], "leader": {"store_id": 1}, "approximate_size": 3}]});
-        let expected = "ID  START  END  LEADER  STORES  SIZE MiB  KEYS  COVERS\n7          74   1       1,20    3               everything before \"t\"\n";
-        assert_eq!(of(&regions, Some(&REGIONS)), expected);
-        assert_eq!(of(&regions["regions"][0], Some(&REGIONS)), expected, "a single one, too");
-    }
-
-    #[test]
-    fn any_response_becomes_a_table() {
-        assert_eq!(of(&json!({"a": {"b": 1}, "c": "x"}), None), "NAME  VALUE\na.b   1\nc     x\n");
-        assert_eq!(of(&json!([{"a": 1}, {"b": "é\u{1b}"}]), None), "A  B\n1\n   é\u{fffd}\n");
-        assert_eq!(of(&json!(["x", "y"]), None), "x\ny\n");
+/// The age of a time in UTC, such as `12 s ago`. A time in another form is shown as it is.
+fn ago(time: &str, now_ms: u64) -> String {
+    let parsed = humantime::parse_rfc3339_weak(time).ok();
+    match parsed.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok()) {
+        Some(since) if since.is_zero() => "never".to_owned(),
+        Some(since) => format!("{} ago", units::duration(now_ms.saturating_sub(since.as_millis() as u64))),
+        None => time.to_owned(),
     }
 }

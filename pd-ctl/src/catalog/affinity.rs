@@ -8,6 +8,7 @@ use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show};
 use crate::session::Session;
+use crate::table::ROWS_BY_NAME;
 
 const PATH: &str = "/pd/api/v2/affinity-groups";
 
@@ -93,8 +94,10 @@ async fn shown(request: &ApiRequest, session: &Session) -> Result<CommandOutput,
     let found = request.send(session).await?;
     let mut response: Value =
         serde_json::from_str(&found.text).map_err(|error| Failure::local(format!("{PATH}: {error}\n")))?;
-    let shown = response.get_mut("affinity_groups").map(Value::take).unwrap_or(response);
-    Ok(CommandOutput::json_trimmed(format!("{shown:#}"), None))
+    Ok(match response.get_mut("affinity_groups").map(Value::take) {
+        Some(groups) => CommandOutput::json_trimmed(format!("{groups:#}"), Some(&ROWS_BY_NAME)),
+        None => CommandOutput::json_trimmed(format!("{response:#}"), None),
+    })
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ fn status(args: &Args) -> Result<ApiRequest, Failure> {
 fn members_health(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
     let ask = ApiRequest::get("/pd/api/v1/health").with_error_prefix("Failed to get health: ");
-    Ok(ask.show(Show::Trimmed).columns(&HEALTH))
+    Ok(ask.show(Show::Trimmed).layout(&HEALTH))
 }
 
 fn resolved(args: &Args) -> Result<ApiRequest, Failure> {

@@ -12,7 +12,7 @@ use crate::command_output::{CommandOutput, Form};
 use crate::failure::{Failure, FailureKind};
 use crate::request::escaped;
 use crate::session::Session;
-use crate::{run, units, why};
+use crate::{jq, run, units, why};
 
 const DAY_MS: u64 = 86_400_000;
 /// `--around` shows this much time on each side.
@@ -29,7 +29,11 @@ pub fn command() -> Command {
             None,
             "15 min before and after this time in UTC, such as 02:30 or \"2026-05-04 02:30\"",
         ))
-        .flag(Flag::switch("follow", Some('f'), "keep printing new events (with -o json, one per line)"))
+        .flag(Flag::switch(
+            "follow",
+            Some('f'),
+            "keep printing new events (with -o json or --jq, one per line)",
+        ))
         .flag(Flag::text("store", None, "only events of these stores, such as 4, 10.0.0.1:20160 or zone=z1"))
 }
 
@@ -51,12 +55,12 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
         }
     };
     if args.is_set("follow") {
-        return follow(&session, since_ms, &filter).await;
+        return follow(&session, since_ms, &filter, args.jq()).await;
     }
 
     let (json, list) = read(&session, since_ms, &filter).await?;
     let text = if list.events.is_empty() { "no events in this time\n".to_owned() } else { lines(&list) };
-    Ok(CommandOutput::listing(session.form, text, json))
+    Ok(CommandOutput::with_json(text, json))
 }
 
 async fn read(session: &Session, since_ms: u64, filter: &str) -> Result<(String, EventList), Failure> {
@@ -65,12 +69,22 @@ async fn read(session: &Session, since_ms: u64, filter: &str) -> Result<(String,
 
 /// Prints events until the user interrupts it or closes the pipe. The events of one moment are written
 /// together, and their times only increase, even across leaders. So no event is repeated or missed.
-async fn follow(session: &Session, mut since_ms: u64, filter: &str) -> Result<CommandOutput, Failure> {
+async fn follow(
+    session: &Session,
+    mut since_ms: u64,
+    filter: &str,
+    jq: Option<&str>,
+) -> Result<CommandOutput, Failure> {
     let (_, mut list) = read(session, since_ms, filter).await?;
     loop {
-        let text = match session.form {
-            Form::Json => list.events.iter().map(|event| format!("{}\n", json!(event))).collect(),
-            Form::Usual | Form::Table => lines(&list),
+        let text = match (jq, session.form) {
+            (Some(jq), _) => list
+                .events
+                .iter()
+                .map(|event| jq::filter(jq, &json!(event).to_string()))
+                .collect::<Result<_, _>>()?,
+            (None, Form::Json) => list.events.iter().map(|event| format!("{}\n", json!(event))).collect(),
+            (None, Form::Usual | Form::Table) => lines(&list),
         };
         if !run::print(&text)? {
             return Ok(CommandOutput::words(""));

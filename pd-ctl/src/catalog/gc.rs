@@ -14,9 +14,10 @@ use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
+use crate::table::{GC_STATES, SERVICE_SAFE_POINTS};
 
 /// The ID that stands for no keyspace.
-const NO_KEYSPACE: u32 = u32::MAX;
+pub const NO_KEYSPACE: u32 = u32::MAX;
 
 pub fn service_safe_points() -> Command {
     Command::new(
@@ -56,7 +57,7 @@ pub fn states() -> Command {
 
 fn show(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    let get = ApiRequest::get("/pd/api/v1/gc/safepoint").show(Show::Trimmed);
+    let get = ApiRequest::get("/pd/api/v1/gc/safepoint").show(Show::Trimmed).layout(&SERVICE_SAFE_POINTS);
     Ok(get.with_error_prefix("Failed to get service GC safepoint: "))
 }
 
@@ -174,7 +175,7 @@ fn failed(error: &pd_client::Error) -> Failure {
 
 fn shown(view: &impl Serialize) -> Result<CommandOutput, Failure> {
     let text = serde_json::to_string_pretty(view).map_err(|error| Failure::local(format!("{error}\n")))?;
-    Ok(CommandOutput::json_trimmed(text, None))
+    Ok(CommandOutput::json_trimmed(text, Some(&GC_STATES)))
 }
 
 fn view(state: GcState, with_expired: bool) -> StateView {

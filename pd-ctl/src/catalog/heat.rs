@@ -34,8 +34,7 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     }
     let (json, map): (_, HeatMap) = why::read(&session, path).await?;
     let Some(first) = map.hottest.first() else {
-        return Ok(CommandOutput::listing(
-            session.form,
+        return Ok(CommandOutput::with_json(
             "no region stood out in this time; the load is recorded once a minute\n".to_owned(),
             json,
         ));
@@ -56,5 +55,5 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     };
     let header = ["REGION", "STORE", "PEAK", "AT", "COVERS"].map(str::to_owned);
     let text = table::lines(header.into(), map.hottest.iter().map(row).collect());
-    Ok(CommandOutput::listing(session.form, format!("{text}{}\n", api::Step::why_region(first.region)), json))
+    Ok(CommandOutput::with_json(format!("{text}{}\n", api::Step::why_region(first.region)), json))
 }

@@ -13,7 +13,7 @@ use crate::command_output::CommandOutput;
 use crate::failure::{FAILED, Failure};
 use crate::request::ApiRequest;
 use crate::session::Session;
-use crate::table::HOT_REGIONS;
+use crate::table::{HOT_REGIONS, ROWS_BY_NAME, STORE_LOADS};
 use crate::units::plain;
 
 /// The text before an error of `hot history`, as in tikv/pd.
@@ -40,23 +40,27 @@ pub fn command() -> Command {
 
 fn write(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(path(args, "regions/write", "store_id")?)
-        .columns(&HOT_REGIONS)
+        .layout(&HOT_REGIONS)
         .with_error_prefix("Failed to get write hotspot: "))
 }
 
 fn read(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(path(args, "regions/read", "store_id")?)
-        .columns(&HOT_REGIONS)
+        .layout(&HOT_REGIONS)
         .with_error_prefix("Failed to get read hotspot: "))
 }
 
 fn stores(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::get("/pd/api/v1/hotspot/stores").with_error_prefix("Failed to get store hotspot: "))
+    Ok(ApiRequest::get("/pd/api/v1/hotspot/stores")
+        .with_error_prefix("Failed to get store hotspot: ")
+        .layout(&STORE_LOADS))
 }
 
 fn buckets(args: &Args) -> Result<ApiRequest, Failure> {
-    Ok(ApiRequest::get(path(args, "buckets", "region_id")?).with_error_prefix("Failed to get buckets: "))
+    Ok(ApiRequest::get(path(args, "buckets", "region_id")?)
+        .with_error_prefix("Failed to get buckets: ")
+        .layout(&ROWS_BY_NAME))
 }
 
 #[derive(Deserialize)]
@@ -77,7 +81,7 @@ async fn history(session: Session, args: Args) -> Result<CommandOutput, Failure>
     records.sort_by_key(|record| (Reverse(record["update_time"].as_i64()), record["region_id"].as_u64()));
     let records = Some(records).filter(|records| !records.is_empty());
     let json = json!({ "history_hot_region": records }).to_string();
-    let mut text = format!("{json}\n");
+    let mut text = CommandOutput::json(json.clone(), Some(&ROWS_BY_NAME)).shown(session.form);
     for reason in &missing {
         let _ = writeln!(text, "the history of one member is missing: {}", plain(reason));
     }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::command::{Args, Command, Work};
-use crate::command_output::CommandOutput;
+use crate::command_output::{CommandOutput, Form};
 use crate::failure::Failure;
 use crate::request::{ApiRequest, escaped};
 use crate::session::Session;
-use crate::table::STORES;
+use crate::table::{self, STORES};
 
 pub fn command() -> Command {
     Command::new("label", "", "show the labels of the stores", Work::Ask(labels)).with(vec![
@@ -33,7 +33,7 @@ fn stores(args: &Args) -> Result<ApiRequest, Failure> {
     let name = args.word(0).ok_or_else(Failure::usage)?;
     let value = args.word(1).unwrap_or_default();
     let path = format!("/pd/api/v1/labels/stores?name={}&value={}", escaped(name), escaped(value));
-    Ok(ApiRequest::get(path).with_error_prefix("Failed to get stores through label: ").columns(&STORES))
+    Ok(ApiRequest::get(path).with_error_prefix("Failed to get stores through label: ").layout(&STORES))
 }
 
 /// Number of Regions per isolation level, and the level of each Region. If a level is given, only its
@@ -62,6 +62,12 @@ async fn isolation(session: Session, args: Args) -> Result<CommandOutput, Failur
             *counts.entry(level).or_insert(0_u64) += 1;
             of_region.insert(region["id"].as_u64().unwrap_or(0), level);
         }
+    }
+    if session.form == Form::Table {
+        let rows = of_region.iter().map(|(region, level)| [region.to_string(), (*level).to_owned()]);
+        let totals = counts.iter().map(|(level, count)| [(*level).to_owned(), count.to_string()]);
+        let totals = table::with_header(["ISOLATION", "REGIONS"], totals);
+        return Ok(CommandOutput::words(table::with_header(["REGION", "ISOLATION"], rows) + "\n" + &totals));
     }
     let text = format!("label-count:map[{}],region-map:map[{}]\n", pairs(&counts), pairs(&of_region));
     Ok(CommandOutput::words(text))

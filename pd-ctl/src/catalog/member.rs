@@ -1,6 +1,6 @@
 //! The members of the PD group.
 
-use api::MemberList;
+use api::{MemberList, MemberRow};
 use serde_json::{Value, json};
 
 use crate::command::{Args, Command, Work};
@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
 use crate::table::MEMBERS;
+use crate::why;
 
 pub fn command() -> Command {
     let members = Work::Flow(|session, args| Box::pin(members(session, args)));
@@ -50,31 +51,36 @@ pub fn command() -> Command {
 }
 
 /// Lists the members. tikv/pd's response does not say who votes, and its version is that of the protocol, the
-/// same for all. The table also has the role and the program version of each member.
+/// same for all. The table also has the role, the state and the program version of each member.
 async fn members(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let ask = ApiRequest::get("/pd/api/v1/members")
         .with_error_prefix("Failed to get pd members: ")
-        .columns(&MEMBERS);
-    let mut response = ask.send(&session).await?;
-    if session.form == Form::Table {
-        // A server without this route still shows its members.
-        let roles = ApiRequest::get("/pd/api/v2/members").send(&session).await;
-        if let (Ok(roles), Some(data)) = (roles, &mut response.data) {
-            data.json = with_roles(&response.text, &roles.text);
-        }
+        .layout(&MEMBERS);
+    let response = ask.send(&session).await?;
+    if session.form != Form::Table {
+        return Ok(response);
     }
-    Ok(response)
+    // A server without this route still shows its members.
+    let rows = why::read::<MemberList>(&session, "/pd/api/v2/members".to_owned()).await;
+    let rows = rows.map(|(_, list)| list.rows).unwrap_or_default();
+    Ok(with_states(&response.text, &rows).map_or(response, |json| CommandOutput::json(json, Some(&MEMBERS))))
 }
 
-/// Adds the role (leader, follower or learner) and the program version to each member. The version of a
-/// member that never responded is unknown.
-fn with_roles(members: &str, rows: &str) -> Option<String> {
+/// Adds the role (leader, follower or learner), the state and the program version to each member. The version
+/// of a member that never responded is unknown.
+fn with_states(members: &str, rows: &[MemberRow]) -> Option<String> {
     let mut members: Value = serde_json::from_str(members).ok()?;
-    let rows = serde_json::from_str::<MemberList>(rows).ok()?.rows;
-    for member in members["members"].as_array_mut()? {
+    for member in members.get_mut("members")?.as_array_mut()?.iter_mut().filter(|it| it.is_object()) {
         // During a switch, the two lists have different IDs.
-        if let Some(row) = rows.iter().find(|row| member["name"] == row.name) {
+        let row = rows.iter().find(|row| member["name"] == row.name);
+        member["state"] = match row.and_then(|row| row.healthy) {
+            Some(true) => "reachable",
+            Some(false) => "unreachable",
+            None => "unknown",
+        }
+        .into();
+        if let Some(row) = row {
             let version = if row.version.is_empty() { "?" } else { &row.version };
             (member["role"], member["binary_version"]) = (row.role.word().into(), version.into());
         }
@@ -142,7 +148,7 @@ async fn delete_by_name(session: Session, args: Args) -> Result<CommandOutput, F
             // code 0.
             Err(failure) if failure.words.contains("not found, pd: ") => {
                 eprintln!(
-                    "hint: no member has this name, so nothing was changed; `pd-ctl member` lists them"
+                    "hint: no member has this name, so nothing was changed; `pd-ctl -o table member` lists them"
                 );
                 Ok(CommandOutput::words(failure.words))
             }
@@ -170,33 +176,33 @@ fn id_of(name: &str, members: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use api::{MemberList, MemberRole, MemberRow};
+    use api::{MemberRole, MemberRow};
 
-    use super::{id_of, with_roles};
+    use super::{id_of, with_states};
     use crate::table::{self, MEMBERS};
 
     #[test]
-    fn the_table_says_who_votes_and_what_runs() {
+    fn the_table_says_who_votes_who_responds_and_what_runs() {
         let list = r#"{"members": [{"name": "a", "member_id": 1, "binary_version": "v9"},
             {"name": "b", "member_id": 18446744073709551615, "binary_version": "v9"}]}"#;
         let row = |name: &str, role, version: &str| MemberRow {
             name: name.into(),
             role,
             version: version.into(),
+            healthy: Some(!version.is_empty()),
             ..MemberRow::default()
         };
-        let rows = vec![row("b", MemberRole::Learner, ""), row("a", MemberRole::Leader, "0.1.0")];
-        let rows = serde_json::to_string(&MemberList { rows, ..MemberList::default() }).unwrap();
-        let merged = serde_json::from_str(&with_roles(list, &rows).unwrap()).unwrap();
-        let table = table::of(&merged, Some(&MEMBERS), &crate::table_names::TableNames::default());
+        let rows = [row("b", MemberRole::Learner, ""), row("a", MemberRole::Leader, "0.1.0")];
+        let merged = serde_json::from_str(&with_states(list, &rows).unwrap()).unwrap();
+        let table = table::of(&merged, Some(&MEMBERS), &crate::table_names::TableNames::default(), 0);
         let first: Vec<Vec<&str>> =
-            table.lines().map(|line| line.split_whitespace().take(3).collect()).collect();
+            table.lines().map(|line| line.split_whitespace().take(4).collect()).collect();
         assert_eq!(
             first,
             [
-                vec!["NAME", "ROLE", "ID"],
-                vec!["a", "leader", "1"],
-                vec!["b", "learner", "18446744073709551615"]
+                vec!["NAME", "ROLE", "STATE", "ID"],
+                vec!["a", "leader", "reachable", "1"],
+                vec!["b", "learner", "unreachable", "18446744073709551615"]
             ]
         );
         let versions: Vec<_> = table.lines().filter_map(|line| line.split_whitespace().last()).collect();

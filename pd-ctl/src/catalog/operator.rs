@@ -6,6 +6,7 @@ use super::number;
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::Failure;
 use crate::request::{ApiRequest, escaped};
+use crate::table::OPERATORS;
 
 /// Roles that can follow a store in `transfer-region`.
 const ROLES: [&str; 4] = ["leader", "voter", "follower", "learner"];
@@ -129,7 +130,8 @@ fn show(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(match args.word(0) {
         Some(kind) => format!("/pd/api/v1/operators?kind={}", escaped(kind)),
         None => "/pd/api/v1/operators".to_owned(),
-    }))
+    })
+    .layout(&OPERATORS))
 }
 
 fn check(args: &Args) -> Result<ApiRequest, Failure> {
@@ -137,7 +139,7 @@ fn check(args: &Args) -> Result<ApiRequest, Failure> {
         return show(args);
     }
     let [region] = args.exactly()?;
-    Ok(ApiRequest::get(format!("/pd/api/v1/operators/{}", escaped(region))))
+    Ok(ApiRequest::get(format!("/pd/api/v1/operators/{}", escaped(region))).layout(&OPERATORS))
 }
 
 fn history(args: &Args) -> Result<ApiRequest, Failure> {
@@ -145,7 +147,8 @@ fn history(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(match args.word(0) {
         Some(start) => format!("/pd/api/v1/operators/records?from={}", number(start)?),
         None => "/pd/api/v1/operators/records".to_owned(),
-    }))
+    })
+    .layout(&OPERATORS))
 }
 
 fn remove(args: &Args) -> Result<ApiRequest, Failure> {

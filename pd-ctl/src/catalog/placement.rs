@@ -12,6 +12,7 @@ use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
+use crate::table::RULE_BUNDLES;
 
 const GROUP: Flag = Flag::text("group", None, "group id");
 const ID: Flag = Flag::text("id", None, "rule id");
@@ -162,7 +163,11 @@ async fn load(session: Session, args: Args) -> Result<CommandOutput, Failure> {
 
 async fn load_bundles(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
-    write_out(ApiRequest::get("/pd/api/v1/config/placement-rule").send(&session).await?, &args, "rules")
+    write_out(
+        ApiRequest::get("/pd/api/v1/config/placement-rule").layout(&RULE_BUNDLES).send(&session).await?,
+        &args,
+        "rules",
+    )
 }
 
 fn groups(args: &Args) -> Result<ApiRequest, Failure> {

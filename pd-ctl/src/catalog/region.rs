@@ -11,9 +11,7 @@ use crate::jq;
 use crate::request::{ApiRequest, escaped};
 use crate::run::print;
 use crate::session::Session;
-use crate::table::REGIONS;
-
-pub const JQ: Flag = Flag::text("jq", None, "jq query");
+use crate::table::{RANGE_HOLES, REGIONS};
 
 const NO_FORWARD: Flag =
     Flag::switch("no-forward", None, "ask the member itself, even if it is not the leader");
@@ -37,7 +35,6 @@ pub fn command() -> Command {
         "show all regions, or find some by ID, key, store or problem",
         Work::Ask(regions),
     )
-    .flag(JQ)
     .with(subcommands)
     .persistent_flag(NO_FORWARD)
 }
@@ -54,8 +51,7 @@ fn lookups() -> Vec<Command> {
         Command::new("key", "[--format=raw|encode|hex] <key>", "show the region with key", Work::Ask(by_key))
             .flag(FORMAT),
         Command { accepts_negative: true, ..keys }.flag(FORMAT),
-        Command::new("check", STATES, "show the region with check specific status", Work::Ask(check))
-            .flag(JQ),
+        Command::new("check", STATES, "show the region with check specific status", Work::Ask(check)),
         // PingCAP's manual for TiFlash has this spelling.
         Command::new("check-down-peer", "", "show the regions with down peers", Work::Ask(check_down_peer))
             .instead("use region check down-peer instead"),
@@ -76,8 +72,7 @@ fn lookups() -> Vec<Command> {
             "[--jq=\"<query string>\"]",
             "scan all regions",
             Work::Flow(|session, args| Box::pin(scan(session, args))),
-        )
-        .flag(JQ),
+        ),
         Command::new("range-holes", "", "show all empty ranges without any region info", Work::Ask(holes)),
     ]
 }
@@ -95,7 +90,7 @@ fn keyspace_command() -> Command {
 fn tops() -> Vec<Command> {
     const FLOW: &str = "[byte|query] <limit> [--jq=\"<query string>\"]";
     const PLAIN: &str = "<limit> [--jq=\"<query string>\"]";
-    let top = |name, usage, about, work| Command::new(name, usage, about, Work::Ask(work)).flag(JQ);
+    let top = |name, usage, about, work| Command::new(name, usage, about, Work::Ask(work));
     vec![
         top("topread", FLOW, "show regions with top read flow or query", |args| by_flow(args, "read")),
         top("topwrite", FLOW, "show regions with top write flow or query", |args| by_flow(args, "write")),
@@ -115,7 +110,7 @@ fn regions(args: &Args) -> Result<ApiRequest, Failure> {
         None => "/pd/api/v1/regions".to_owned(),
         Some(id) => format!("/pd/api/v1/region/id/{id}"),
     };
-    Ok(ApiRequest { region, ..list(args, path, "Failed to get region: ") }.filtered(args.flag("jq")))
+    Ok(ApiRequest { region, ..list(args, path, "Failed to get region: ") })
 }
 
 fn by_key(args: &Args) -> Result<ApiRequest, Failure> {
@@ -153,7 +148,9 @@ fn check(args: &Args) -> Result<ApiRequest, Failure> {
         None => String::new(),
     };
     let path = format!("/pd/api/v1/regions/check/{}{bound}", escaped(&input::plain(state)));
-    Ok(list(args, path, "Failed to get region: ").filtered(args.flag("jq")))
+    // A histogram is not a list of Regions.
+    let request = if usual.is_some() { get } else { list };
+    Ok(request(args, path, "Failed to get region: "))
 }
 
 fn check_down_peer(args: &Args) -> Result<ApiRequest, Failure> {
@@ -185,7 +182,8 @@ fn of_store(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn holes(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(get(args, "/pd/api/v1/regions/range-holes".to_owned(), "Failed to get range holes: "))
+    Ok(get(args, "/pd/api/v1/regions/range-holes".to_owned(), "Failed to get range holes: ")
+        .layout(&RANGE_HOLES))
 }
 
 fn of_keyspace(args: &Args) -> Result<ApiRequest, Failure> {
@@ -217,7 +215,7 @@ fn by_flow(args: &Args, direction: &str) -> Result<ApiRequest, Failure> {
         Some("byte") => by(args, &format!("{direction}flow"), 1),
         _ => by(args, &format!("{direction}flow"), 0),
     };
-    Ok(request?.columns(&crate::table::REGION_LOADS))
+    Ok(request?.layout(&crate::table::REGION_LOADS))
 }
 
 /// Lists Regions by `order`. The limit is the argument at index `at`.
@@ -225,7 +223,7 @@ fn by(args: &Args, order: &str, at: usize) -> Result<ApiRequest, Failure> {
     args.at_most(at + 1)?;
     let limit = args.word(at).map_or(Ok(TOP), |limit| number_or(limit, "limit should be a number"))?;
     let path = format!("/pd/api/v1/regions/{order}?limit={limit}");
-    Ok(list(args, path, "Failed to get regions: ").filtered(args.flag("jq")))
+    Ok(list(args, path, "Failed to get regions: "))
 }
 
 /// Requests and prints one page after another. So neither PD nor `pd-ctl` holds all Regions at once, unless
@@ -233,7 +231,7 @@ fn by(args: &Args, order: &str, at: usize) -> Result<ApiRequest, Failure> {
 async fn scan(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let mut start = String::new();
-    let filter = args.flag("jq").filter(|filter| !filter.is_empty());
+    let filter = args.jq();
     // As in tikv/pd's tool, the pages are printed one after another. With `-o`, the response is one list.
     let is_listed = session.form != Form::Usual && filter.is_none();
     let (mut listed, mut shown) = (Vec::new(), String::new());
@@ -269,7 +267,7 @@ async fn scan(session: Session, args: Args) -> Result<CommandOutput, Failure> {
 }
 
 fn list(args: &Args, path: String, failed: &str) -> ApiRequest {
-    get(args, path, failed).columns(&REGIONS)
+    get(args, path, failed).layout(&REGIONS)
 }
 
 /// A request of a `region` command, which the member does not forward if `--no-forward` is given.

@@ -3,6 +3,7 @@
 use crate::command::{Args, Command, Work};
 use crate::failure::Failure;
 use crate::request::{ApiRequest, escaped};
+use crate::table::LABEL_RULES;
 
 const PATH: &str = "/pd/api/v1/config/region-label";
 
@@ -22,7 +23,8 @@ fn show(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(match args.word(0) {
         Some(id) => format!("{PATH}/rule/{}", escaped(id)),
         None => format!("{PATH}/rules"),
-    }))
+    })
+    .layout(&LABEL_RULES))
 }
 
 fn delete(args: &Args) -> Result<ApiRequest, Failure> {

@@ -42,5 +42,5 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
             .find_map(|rule| rule.region)
             .map(|region| format!("{}\n", api::Step::why_region(region))),
     );
-    Ok(CommandOutput::listing(session.form, text, json))
+    Ok(CommandOutput::with_json(text, json))
 }

@@ -3,9 +3,13 @@
 use serde_json::{Value, json};
 
 use super::region_key::{self, FORMAT};
+use super::selection::{Selection, ask_each};
 use crate::command::{Args, Command, Flag, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
+use crate::session::Session;
+use crate::why;
 
 const BALANCE_HOT_REGION: &str = "balance-hot-region-scheduler";
 const BALANCE_RANGE: &str = "balance-range-scheduler";
@@ -87,9 +91,11 @@ fn schedulers_with_arguments() -> Vec<Command> {
     vec![
         Command::new(
             EVICT_LEADER,
-            "<store_id>",
+            "<store_id|selector>",
             "add a scheduler to evict leader from a store",
-            Work::Ask(|args| add_store(args, EVICT_LEADER, false)),
+            Work::Flow(|session, args| {
+                Box::pin(ask_each(session, args, |args| add_store(args, EVICT_LEADER, false)))
+            }),
         ),
         Command::new(
             GRANT_HOT_REGION,
@@ -157,14 +163,16 @@ fn balance_hot_region_config() -> Command {
 
 fn evict_leader_config() -> Command {
     let show = Work::Ask(|args| settings(args, EVICT_LEADER));
-    let add = Work::Ask(|args| add_store(args, EVICT_LEADER, true));
-    let delete = Work::Ask(|args| delete_store(args, EVICT_LEADER));
+    let add = Work::Flow(|session, args| {
+        Box::pin(ask_each(session, args, |args| add_store(args, EVICT_LEADER, true)))
+    });
+    let delete = Work::Flow(|session, args| Box::pin(end_eviction(session, args)));
 
     Command::new(EVICT_LEADER, "", "evict-leader-scheduler config", show).with(vec![
         Command::new("show", "", SHOW, show),
         Command::new("set", "<key> <value>", SET, Work::Ask(|args| set(args, EVICT_LEADER))),
-        Command::new("add-store", "<store-id>", "add a store to evict leader list", add),
-        Command::new("delete-store", "<store-id>", "delete a store from evict leader list", delete),
+        Command::new("add-store", "<store_id|selector>", "add a store to evict leader list", add),
+        Command::new("delete-store", "<store_id|selector>", "delete a store from evict leader list", delete),
     ])
 }
 
@@ -290,6 +298,17 @@ fn add_store(args: &Args, name: &str, exists: bool) -> Result<ApiRequest, Failur
 fn delete_store(args: &Args, name: &str) -> Result<ApiRequest, Failure> {
     let [store] = args.exactly()?;
     Ok(ApiRequest::delete(format!("/pd/api/v1/scheduler-config/{name}/delete/{}", escaped(store))))
+}
+
+async fn end_eviction(session: Session, args: Args) -> Result<CommandOutput, Failure> {
+    let [selector] = args.exactly()?;
+    let mut selection = Selection::of(&session, selector).await?;
+    if !selection.is_id {
+        let (_, config): (_, Value) =
+            why::read_response(&session, &settings(&Args::default(), EVICT_LEADER)?).await?;
+        selection.narrow(|store| config["store-id-ranges"].get(store.to_string()).is_some());
+    }
+    selection.ask(&session, &args, |args| delete_store(args, EVICT_LEADER)).await
 }
 
 /// Names the store for the leaders of hot Regions, and those for all of their replicas.

@@ -1,6 +1,6 @@
 //! `status`: the health status of the cluster, the reasons for it, and the next commands to run.
 
-use api::{Check, Code, Health, Mute};
+use api::{Check, Code, Health, Mute, Step};
 
 use crate::command::{Args, Command, Flag, Work};
 use crate::command_output::{CommandOutput, Form};
@@ -18,7 +18,7 @@ const COLUMNS: usize = 80;
 const NOTE_ROWS: usize = 6;
 
 pub fn command() -> Command {
-    let about = "show the health of the cluster (exits with 1 if degraded or blocked, 2 if at risk or down, 3 if unreachable)";
+    let about = "show the health of the cluster (exits with 1 if degraded or blocked, 2 if at-risk or down, 3 if unreachable)";
     Command::new("status", "", about, Work::Flow(|session, args| Box::pin(status(session, args))))
         .flag(Flag::switch("all", None, "show every problem in full, even if they do not fit on one screen"))
 }
@@ -28,8 +28,11 @@ async fn status(session: Session, args: Args) -> Result<CommandOutput, Failure> 
     let health::Reported { health, json, .. } = health::ask(&session).await?;
     let text = if args.is_set("all") { whole } else { text };
     let response = match session.form {
-        Form::Table => CommandOutput::words(tabled(&health, units::now_ms())),
-        Form::Usual | Form::Json => CommandOutput::with_json(text(&health, units::now_ms()), json),
+        // The table has only the first step of each problem, so `PD_OUTPUT` alone does not select it.
+        Form::Table if args.is_set("output") => CommandOutput::words(tabled(&health, units::now_ms())),
+        Form::Usual | Form::Json | Form::Table => {
+            CommandOutput::with_json(text(&health, units::now_ms()), json)
+        }
     };
     Ok(CommandOutput { code: health.exit_code(), ..response })
 }
@@ -133,6 +136,10 @@ fn tabled(health: &Health, now_ms: u64) -> String {
     if health.checks.is_empty() {
         return text + &notes(health, |_| true).concat();
     }
+    let action = |step: &Step| match step.caution() {
+        Some(caution) => format!("{} # {caution}", step.action),
+        None => step.action.clone(),
+    };
     let row = |check: &Check| {
         let since = check.since_ms.map(|since| units::duration(now_ms.saturating_sub(since)));
         let muted = if check.muted_until_ms.is_some() { " (muted)" } else { "" };
@@ -142,7 +149,7 @@ fn tabled(health: &Health, now_ms: u64) -> String {
             units::grouped(check.count),
             since.unwrap_or_default(),
             check.cause.as_ref().map(ToString::to_string).unwrap_or_default(),
-            check.next.first().cloned().unwrap_or_default(),
+            Step::of_response(&check.steps, &check.next).first().map(action).unwrap_or_default(),
             check.summary.clone(),
         ];
         cells.map(|cell| units::plain(&cell)).to_vec()
@@ -175,7 +182,7 @@ fn who(health: &Health, now_ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use api::{Check, CheckCause, Code, Health, Mute, ReportProgress, Severity, Subject};
+    use api::{Check, CheckCause, Code, Health, Mute, ReportProgress, Severity, Step, Subject};
 
     use super::{ROWS, rows, tabled, text, whole};
     use crate::health::missing_reports;
@@ -207,7 +214,7 @@ mod tests {
             outlook: Some("PD is replacing the replicas".into()),
             summary: "4000 regions lack a replica because store 4 is down".into(),
             cause: Some(CheckCause { code: Code::StoreDown, subject: Some(Subject::Store(4)) }),
-            steps: vec![api::Step::why_store(4)],
+            steps: vec![Step::why_store(4)],
             ..Check::default()
         };
         let heard = Some(ReportProgress { regions_permille: 995, stores: 3, stores_expected: 4 });
@@ -226,6 +233,30 @@ SEVERITY  CODE          COUNT  FOR   CAUSE               NEXT                SUM
 degraded  REGION_SHORT  4,000  20 s  STORE_DOWN store 4  pd-ctl why store 4  4000 regions lack a replica because store 4 is down
 ";
         assert_eq!(tabled(&health, 1_700_000_003_000), rows);
+    }
+
+    #[test]
+    fn a_brief_entry_keeps_every_remedy_and_its_preview() {
+        let preview = Step::command("pd-ctl plan set a 1", "preview it");
+        let change = Step::command("pd-ctl config set a 1", "change it").only_if("the preview is right");
+        let steps = (1..=6).map(Step::why_store).chain([preview, change.clone(), Step::words("add a store")]);
+        let check = Check { steps: steps.collect(), ..Check::default() };
+        let shown = text(&health(Severity::Degraded, check), 0);
+        let actions: Vec<&str> = shown
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("next: ")?.split("  #").next())
+            .collect();
+        let expected = [
+            "pd-ctl why store 1",
+            "pd-ctl why store 2",
+            "pd-ctl plan set a 1",
+            "pd-ctl config set a 1",
+            "add a store",
+        ];
+        assert_eq!(actions, expected);
+
+        let check = Check { steps: vec![change], ..Check::default() };
+        assert!(tabled(&health(Severity::Degraded, check), 0).contains("a 1 # only if the preview is right"));
     }
 
     #[test]
@@ -265,7 +296,7 @@ degraded  REGION_SHORT  4,000  20 s  STORE_DOWN store 4  pd-ctl why store 4  400
             code: Code::RegionShort,
             headline: format!("Cause {cause}"),
             summary: "x".repeat(length),
-            steps: (0..length / 20).map(api::Step::why_store).collect(),
+            steps: (0..length / 20).map(Step::why_store).collect(),
             ..Check::default()
         };
         let mute = Mute { code: Code::StoreDown, subject: None, until_ms: 0, since_ms: 0, by: "bob".into() };

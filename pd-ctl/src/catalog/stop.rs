@@ -13,6 +13,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::plan::TIMEOUT;
+use super::selection::ids;
 use super::{SELECTOR, author, current_user, duration, selector};
 use crate::client::LOOK_FIRST;
 use crate::command::{Args, Command, Flag, Work};
@@ -68,10 +69,6 @@ pub fn unhold() -> Command {
 
 pub fn hold_line(hold: &Hold) -> String {
     format!("on hold: {} until {} by {}", hold.selector, units::moment(hold.until_ms), hold.by)
-}
-
-fn ids(stores: &[u64]) -> String {
-    stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }
 
 async fn stop_check(session: &Session, selector: &str, query: &str) -> Result<(String, StopCheck), Failure> {

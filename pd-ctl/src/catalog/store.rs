@@ -1,9 +1,12 @@
 //! Stores: show and delete them, and set their labels and weights.
 
+mod delete;
+mod drain;
+
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::region::JQ;
+use super::selection::{Selection, ask_each};
 use super::{number_or, store_limit};
 use crate::command::{Args, Command, Flag, Work};
 use crate::command_output::CommandOutput;
@@ -13,23 +16,22 @@ use crate::session::Session;
 use crate::table::STORES;
 
 const STATE: Flag = Flag::list("state", "state filter, such as Up,Offline,Tombstone");
-const LOST: Flag = Flag::switch(
-    "lost",
-    None,
-    "the store's data is permanently lost, so another store may use its address immediately",
-);
 const NO_NUMBER: &str = "store_id should be a number";
+const NOT_LISTED: &str = "Failed to get store: ";
+const STORES_USAGE: &str = "<store_id|selector>";
+
+const SHOW: Work = Work::Flow(|session, args| Box::pin(stores(session, args)));
 
 pub fn command() -> Command {
     let subcommands = vec![
-        delete_command(),
-        cancel_delete_command(),
+        delete::command(),
+        delete::cancel_command(),
         label_command(),
         Command::new(
             "weight",
-            "<store_id> <leader_weight> <region_weight>",
+            "<store_id|selector> <leader_weight> <region_weight>",
             "set a store's leader and region balance weight",
-            Work::Ask(weight),
+            Work::Flow(|session, args| Box::pin(ask_each(session, args, weight))),
         ),
         store_limit::command(),
         Command::new(
@@ -48,38 +50,20 @@ pub fn command() -> Command {
 
     Command::new(
         "store",
-        "[store_id]",
+        "[store_id|selector]",
         "show or remove stores, and set their labels, weights and limits",
-        Work::Ask(stores),
+        SHOW,
     )
-    .flag(JQ)
     .flag(STATE)
     .with(subcommands)
-}
-
-fn delete_command() -> Command {
-    let by_id = Work::Flow(|session, args| Box::pin(delete(session, args)));
-    let by_address = Work::Flow(|session, args| Box::pin(delete_address(session, args)));
-
-    Command::new("delete", "<store_id>", "move all replicas off a store, and then remove it", by_id)
-        .flag(LOST)
-        .with(vec![Command::new("addr", "<address>", "delete store by its address", by_address).flag(LOST)])
-}
-
-fn cancel_delete_command() -> Command {
-    let by_id = Work::Flow(|session, args| Box::pin(cancel(session, args)));
-    let by_address = Work::Flow(|session, args| Box::pin(cancel_address(session, args)));
-
-    Command::new("cancel-delete", "<store_id>", "cancel the deletion of the store", by_id)
-        .with(vec![Command::new("addr", "<address>", "cancel delete store by its address", by_address)])
 }
 
 fn label_command() -> Command {
     Command::new(
         "label",
-        "<store_id> <key>=<value> [<key>=<value>]...",
+        "<store_id|selector> <key>=<value> [<key>=<value>]...",
         "set a store's label value",
-        Work::Ask(label),
+        Work::Flow(|session, args| Box::pin(ask_each(session, args, label))),
     )
     .flag(Flag::switch("force", Some('f'), "overwrite the label forcibly"))
     .flag(Flag::switch("rewrite", Some('r'), "overwrite the label forcibly"))
@@ -89,7 +73,7 @@ fn label_command() -> Command {
 pub fn deprecated() -> Command {
     let (show_limit, set_limit) = store_limit::deprecated();
     let beneath = vec![
-        Command::new("show", "", "show the stores", Work::Ask(stores))
+        Command::new("show", "", "show the stores", SHOW)
             .instead("use store [limit] instead")
             .with(vec![show_limit]),
         Command::group("set", "set stores", vec![set_limit]),
@@ -101,26 +85,35 @@ pub fn deprecated() -> Command {
         )
         .instead("use store remove-tombstone instead"),
     ];
-    Command::new("stores", "", "store status", Work::Ask(stores))
-        .flag(JQ)
+    Command::new("stores", "", "store status", SHOW)
         .flag(STATE)
         .instead("use store command instead")
         .with(beneath)
 }
 
-fn stores(args: &Args) -> Result<ApiRequest, Failure> {
+async fn stores(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.at_most(1)?;
-    let path = match (args.word(0), args.flag("state").filter(|states| !states.is_empty())) {
-        (Some(id), _) => format!("/pd/api/v1/store/{}", number_or(id, NO_NUMBER)?),
-        (None, None) => "/pd/api/v1/stores".to_owned(),
-        (None, Some(states)) => {
+    let request =
+        |path| ApiRequest::get(path).with_error_prefix(NOT_LISTED).show(Show::Stores).layout(&STORES);
+    let selection = match args.word(0) {
+        Some(selector) => Some(Selection::of(&session, selector).await?),
+        None => None,
+    };
+    let path = match (&selection, args.flag("state").filter(|states| !states.is_empty())) {
+        (Some(Selection { stores, is_id: true }), _) => format!("/pd/api/v1/store/{}", stores[0]),
+        (_, None) => "/pd/api/v1/stores".to_owned(),
+        (_, Some(states)) => {
             let states = states.split(',').map(state).collect::<Result<Vec<_>, _>>()?;
             format!("/pd/api/v1/stores?{}", states.join("&"))
         }
     };
-    let ask =
-        ApiRequest::get(path).with_error_prefix("Failed to get store: ").show(Show::Stores).columns(&STORES);
-    Ok(ask.filtered(args.flag("jq")))
+    let response = request(path).send(&session).await?;
+    let Some(selection) = selection.filter(|selection| !selection.is_id) else { return Ok(response) };
+    let all = parsed(&response)?;
+    let is_selected = |store: &&Value| selection.stores.iter().any(|id| store["store"]["id"] == *id);
+    let stores: Vec<&Value> = all["stores"].as_array().into_iter().flatten().filter(is_selected).collect();
+    let list = json!({ "count": stores.len(), "stores": stores });
+    Ok(CommandOutput::json(format!("{list:#}"), Some(&STORES)))
 }
 
 /// The values of `--state`, and the query parameter for each.
@@ -133,80 +126,17 @@ fn state(name: &str) -> Result<&'static str, Failure> {
     })
 }
 
-async fn delete(session: Session, args: Args) -> Result<CommandOutput, Failure> {
-    let [id] = args.exactly()?;
-    remove_store(&session, &number_or(id, NO_NUMBER)?.to_string(), &args).await
+/// The record of a store. `failed` is the text before an error.
+async fn record(session: &Session, id: u64, failed: &str) -> Result<Value, Failure> {
+    let request = ApiRequest::get(format!("/pd/api/v1/store/{id}")).with_error_prefix(failed);
+    Ok(parsed(&request.send(session).await?)?["store"].clone())
 }
 
-async fn delete_address(session: Session, args: Args) -> Result<CommandOutput, Failure> {
-    let [address] = args.exactly()?;
-    let store = at_address(&session, address).await?;
-    remove_store(&session, &store["id"].to_string(), &args).await
-}
-
-async fn remove_store(session: &Session, id: &str, args: &Args) -> Result<CommandOutput, Failure> {
-    let (path, failed) = (format!("/pd/api/v1/store/{id}"), format!("Failed to delete store {id}: "));
-    if !args.is_set("lost") {
-        return ApiRequest::delete(path).with_error_prefix(failed).send(session).await;
-    }
-    // PD creates new replicas for everything that a lost store held, and never accepts the store again.
-    let store: Value =
-        parsed(&ApiRequest::get(path.clone()).with_error_prefix(failed.clone()).send(session).await?)?;
-    // The leader checks this, too. Before version 0.2 it did not.
-    if store["store"]["state_name"] == "Up" {
-        return Err(Failure::typed(format!(
-            "{failed}it is not lost: it sent a heartbeat within the last 20 s\n"
-        ))
-        .advise(format!(
-            "if its process has just exited, repeat this command in 20 s. If the store still has its \
-                 data, run `pd-ctl store delete {id}`"
-        )));
-    }
-    ApiRequest::delete(format!("{path}?force=true&if-silent=true"))
-        .with_error_prefix(failed)
-        .send(session)
-        .await
-}
-
-async fn cancel(session: Session, args: Args) -> Result<CommandOutput, Failure> {
-    let [id] = args.exactly()?;
-    let id = number_or(id, NO_NUMBER)?;
-    let failed = format!("Failed to cancel delete store {id}: ");
-    let store =
-        ApiRequest::get(format!("/pd/api/v1/store/{id}")).with_error_prefix(failed).send(&session).await?;
-    let store: Value = parsed(&store)?;
-    bring_back(&session, &store["store"]).await
-}
-
-async fn cancel_address(session: Session, args: Args) -> Result<CommandOutput, Failure> {
-    let [address] = args.exactly()?;
-    let store = at_address(&session, address).await?;
-    bring_back(&session, &store).await
-}
-
-/// Only a store that is being removed can be restored. For others, the error has the same text as in tikv/pd.
-async fn bring_back(session: &Session, store: &Value) -> Result<CommandOutput, Failure> {
-    let id = store["id"].as_u64().unwrap_or_default();
-    if store["state_name"] != "Offline" {
-        return Err(Failure::typed(format!("store {id} is not offline\n"))
-            .advise("you can only cancel a deletion that is still in progress"));
-    }
-    let path = format!("/pd/api/v1/store/{id}/state?state=Up");
-    let ask = ApiRequest::post(path, Value::Null)
-        .with_error_prefix(format!("Failed to cancel delete store {id}: "));
-    ApiRequest { body: None, ..ask.show(Show::Done) }.send(session).await
-}
-
-async fn at_address(session: &Session, address: &str) -> Result<Value, Failure> {
-    let stores: Value = parsed(
-        &ApiRequest::get("/pd/api/v1/stores")
-            .with_error_prefix("Failed to get store: ")
-            .send(session)
-            .await?,
-    )?;
-    let mut listed = stores["stores"].as_array().into_iter().flatten().map(|store| &store["store"]);
-    let found = listed.find(|store| store["address"] == address);
-    found.cloned().ok_or_else(|| Failure::typed(format!("address not found: {address}\n")))
+/// The records of all stores except tombstones.
+async fn listed(session: &Session) -> Result<Vec<Value>, Failure> {
+    let list =
+        parsed(&ApiRequest::get("/pd/api/v1/stores").with_error_prefix(NOT_LISTED).send(session).await?)?;
+    Ok(list["stores"].as_array().into_iter().flatten().map(|store| store["store"].clone()).collect())
 }
 
 fn parsed(response: &CommandOutput) -> Result<Value, Failure> {
@@ -268,7 +198,7 @@ fn check(args: &Args) -> Result<ApiRequest, Failure> {
     let mut letters = lower.chars();
     let title: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
     let path = format!("/pd/api/v1/stores/check?state={}", escaped(&title));
-    Ok(ApiRequest::get(path).with_error_prefix("Failed to get store: ").columns(&STORES))
+    Ok(ApiRequest::get(path).with_error_prefix(NOT_LISTED).layout(&STORES))
 }
 
 fn remove_tombstone(args: &Args) -> Result<ApiRequest, Failure> {

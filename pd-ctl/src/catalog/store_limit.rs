@@ -2,14 +2,23 @@
 
 use serde_json::{Map, Value, json};
 
+use super::selection::ask_each;
 use crate::command::{Args, Command, Work};
+use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::{ApiRequest, escaped};
+use crate::session::Session;
+use crate::table::STORE_LIMITS;
 
 const USAGE: &str = "[<store_id>|<all> [<key> <value>]... <limit> <type>]";
 
 pub fn command() -> Command {
-    Command::new("limit", USAGE, "show or set a store's rate limit", Work::Ask(limit))
+    Command::new(
+        "limit",
+        USAGE,
+        "show or set the rate limit of a store, or of those that a selector names",
+        Work::Flow(|session, args| Box::pin(run(session, args))),
+    )
 }
 
 /// The old forms of the command: `stores show limit` and `stores set limit`.
@@ -20,6 +29,14 @@ pub fn deprecated() -> (Command, Command) {
         Command::new("limit", "<rate> [<type>]", "set all store's rate limit", Work::Ask(set_all))
             .instead("use store limit all <rate> instead"),
     )
+}
+
+async fn run(session: Session, args: Args) -> Result<CommandOutput, Failure> {
+    let is_keyword = |word: &str| matches!(input::plain(word).as_str(), "add-peer" | "remove-peer" | "all");
+    if args.word(0).is_none_or(is_keyword) {
+        return limit(&args)?.send(&session).await;
+    }
+    ask_each(session, args, limit).await
 }
 
 fn limit(args: &Args) -> Result<ApiRequest, Failure> {
@@ -35,7 +52,8 @@ fn show(args: &Args) -> Result<ApiRequest, Failure> {
     args.at_most(1)?;
     let kind = args.word(0).map(|kind| format!("?type={}", escaped(kind))).unwrap_or_default();
     Ok(ApiRequest::get(format!("/pd/api/v1/stores/limit{kind}"))
-        .with_error_prefix("Failed to get store limit: "))
+        .with_error_prefix("Failed to get store limit: ")
+        .layout(&STORE_LIMITS))
 }
 
 fn set_all(args: &Args) -> Result<ApiRequest, Failure> {

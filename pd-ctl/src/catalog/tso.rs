@@ -7,7 +7,7 @@ use crate::command::{Args, Command, Work};
 use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 
-const LOGICAL_BITS: u32 = 18;
+pub const LOGICAL_BITS: u32 = 18;
 
 pub fn command() -> Command {
     Command::new(

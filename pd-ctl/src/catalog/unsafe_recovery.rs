@@ -10,6 +10,7 @@ use crate::command_output::CommandOutput;
 use crate::failure::Failure;
 use crate::request::ApiRequest;
 use crate::session::Session;
+use crate::table::RECOVERY;
 
 const PATH: &str = "/pd/api/v1/admin/unsafe/remove-failed-stores";
 
@@ -85,7 +86,7 @@ fn remove(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn show(args: &Args) -> Result<ApiRequest, Failure> {
     args.at_most(0)?;
-    Ok(ApiRequest::get(format!("{PATH}/show")))
+    Ok(ApiRequest::get(format!("{PATH}/show")).layout(&RECOVERY))
 }
 
 fn abort(args: &Args) -> Result<ApiRequest, Failure> {

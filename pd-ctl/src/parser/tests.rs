@@ -72,7 +72,7 @@ fn flags_are_read_in_every_place_and_form() {
 fn a_flag_that_the_command_would_ignore_is_refused() {
     for (line, expected) in [
         ("store --state Up check up", "unknown flag: --state\n"),
-        ("region --jq=.id key 74", "unknown flag: --jq\n"),
+        ("store --wait 4", "unknown flag: --wait\n"),
         ("--bogus value store", "unknown flag: --bogus\n"),
         ("-i store", "unknown shorthand flag: 'i' in -i\n"),
         ("store limit 1 -5", "unknown shorthand flag: '5' in -5\n"),

@@ -12,8 +12,9 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
 use crate::catalog::{ROOT, config};
-use crate::command::{Args, Command};
+use crate::command::{Args, Command, Flag};
 use crate::command_output::Form;
+use crate::completion::values;
 use crate::parser::GLOBAL_FLAGS;
 use crate::run::session;
 
@@ -58,6 +59,8 @@ impl Completer for Completion<'_> {
             Some(Setting::Item) => {
                 let begun = &line[start..];
                 found.extend(self.items().iter().filter(|item| item.starts_with(begun)).cloned());
+                found.sort();
+                found.dedup();
             }
             // There are no candidates for a value. If PD refuses a value, the error says which values the
             // item accepts.
@@ -99,12 +102,26 @@ fn setting(line: &str) -> Option<Setting> {
 fn candidates(root: &Command, line: &str) -> (usize, Vec<String>) {
     let start = line.rfind(char::is_whitespace).map_or(0, |at| at + 1);
     let (before, begun) = line.split_at(start);
-    let command =
-        before.split_whitespace().fold(root, |command, word| command.child(word).unwrap_or(command));
-    let mut found: Vec<String> = if begun.starts_with('-') {
-        command.flags.iter().chain(&GLOBAL_FLAGS).map(|flag| format!("--{}", flag.name)).collect()
-    } else {
-        command.children.iter().map(|child| child.name.to_owned()).collect()
+    let (mut command, mut path) = (root, Vec::new());
+    for word in before.split_whitespace() {
+        if let Some(child) = command.child(word) {
+            command = child;
+            path.push(child.name);
+        }
+    }
+    let previous = before.split_whitespace().next_back().unwrap_or_default();
+    let flags = || command.flags.iter().chain(&GLOBAL_FLAGS);
+    let is_previous = |flag: &&Flag| {
+        previous == format!("--{}", flag.name)
+            || flag.short.is_some_and(|short| previous == format!("-{short}"))
+    };
+    let mut found: Vec<String> = match flags().filter(|flag| flag.value.is_some()).find(is_previous) {
+        Some(flag) => values::of_flag(flag.name).iter().map(|value| (*value).to_owned()).collect(),
+        None if begun.starts_with('-') => flags().map(|flag| format!("--{}", flag.name)).collect(),
+        None => {
+            let values = if previous == command.name { values::of_argument(root, &path) } else { Vec::new() };
+            command.children.iter().map(|child| child.name).chain(values).map(str::to_owned).collect()
+        }
     };
     found.retain(|candidate| candidate.starts_with(begun));
     found.sort();
@@ -122,6 +139,15 @@ mod tests {
         assert_eq!(candidates(&ROOT, "store de"), (6, vec!["delete".to_owned()]));
         assert_eq!(candidates(&ROOT, "region --j").1, ["--jq"]);
         assert!(candidates(&ROOT, "store 1 ").1.contains(&"weight".to_owned()));
+    }
+
+    #[test]
+    fn values_of_arguments_and_flags() {
+        assert_eq!(candidates(&ROOT, "store -o ").1, ["json", "table"]);
+        assert_eq!(candidates(&ROOT, "mute STORE_DO").1, ["STORE_DOWN"]);
+        assert_eq!(candidates(&ROOT, "scheduler pause balance-l").1, ["balance-leader-scheduler"]);
+        assert_eq!(candidates(&ROOT, "plan set max-rep").1, ["max-replicas"]);
+        assert!(candidates(&ROOT, "plan set max-replicas ").1.is_empty());
     }
 
     #[test]

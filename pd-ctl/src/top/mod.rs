@@ -56,7 +56,7 @@ pub fn command() -> Command {
 async fn top(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.exactly::<0>()?;
     let on_terminal = std::io::stdout().is_terminal() && std::io::stdin().is_terminal();
-    if args.is_set("once") || !on_terminal || session.form == Form::Json {
+    if args.is_set("once") || !on_terminal || session.form == Form::Json || args.jq().is_some() {
         return once(&session).await;
     }
     watch(session).await

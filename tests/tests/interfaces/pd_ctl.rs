@@ -208,13 +208,23 @@ fn completions_are_scripts() -> Result<()> {
         let output = run_pd_ctl(&["completion", shell])?;
         let script = text(&output.stdout);
         ensure!(output.status.success() && script.contains("transfer-leader"), "{shell}: {output:?}");
+        ensure!(
+            script.contains("STORE_DOWN") && script.contains("max-store-down-time"),
+            "{shell} lacks values"
+        );
     }
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("pd-ctl.bash");
     std::fs::write(&file, run_pd_ctl(&["completion", "bash"])?.stdout)?;
-    for (typed, offered) in
-        [("pd-ctl st", "store"), ("pd-ctl store de", "delete"), ("pd-ctl region check --j", "--jq")]
-    {
+    for (typed, offered) in [
+        ("pd-ctl st", "store"),
+        ("pd-ctl store de", "delete"),
+        ("pd-ctl region check --j", "--jq"),
+        ("pd-ctl store -o t", "table"),
+        ("pd-ctl config set max-r", "max-replicas"),
+        ("pd-ctl mute STORE_", "STORE_DOWN"),
+        ("pd-ctl scheduler pause bal", "balance-leader-scheduler"),
+    ] {
         let completed =
             Command::new("bash").args(["-c", COMPLETE]).arg(&file).args(typed.split(' ')).output()?;
         let words = text(&completed.stdout);

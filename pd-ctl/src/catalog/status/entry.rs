@@ -4,7 +4,7 @@ use api::{Check, Code, Step};
 
 use crate::units;
 
-/// A brief entry has at most this many commands,
+/// A brief entry has at most this many steps, unless it has more remedies,
 const NEXT_MAX: usize = 5;
 /// and this many characters of each summary.
 const SUMMARY_CHARS_MAX: usize = 400;
@@ -42,17 +42,36 @@ fn examples<'a>(checks: &[&'a Check]) -> Vec<&'a Check> {
     shown
 }
 
-fn lines(checks: &[&Check], (next_max, chars_max): (usize, usize), now_ms: u64) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for next in checks
-        .iter()
-        .flat_map(|check| Step::of_response(&check.steps, &check.next))
-        .map(|step| step.to_string())
-    {
-        if lines.len() < next_max && !lines.contains(&next) {
-            lines.push(next);
+/// The steps in their order, each once. Remedies are never left out, and the other steps get the room that
+/// remains.
+fn steps(checks: &[&Check], most: usize) -> Vec<Step> {
+    let (mut all, mut kept) = (Vec::new(), Vec::new());
+    for check in checks {
+        let steps = Step::of_response(&check.steps, &check.next);
+        for (at, step) in steps.iter().enumerate() {
+            let is_remedy = step.only_if.is_some() || step.purpose.is_none();
+            // A condition can refer to the step before it, such as a preview.
+            let is_preview = steps.get(at + 1).is_some_and(|next| next.only_if.is_some());
+            if (is_remedy || is_preview) && !kept.contains(step) {
+                kept.push(step.clone());
+            }
+            if !all.contains(step) {
+                all.push(step.clone());
+            }
         }
     }
+    let others: Vec<Step> = all
+        .iter()
+        .filter(|step| !kept.contains(step))
+        .take(most.saturating_sub(kept.len()))
+        .cloned()
+        .collect();
+    all.retain(|step| kept.contains(step) || others.contains(step));
+    all
+}
+
+fn lines(checks: &[&Check], (next_max, chars_max): (usize, usize), now_ms: u64) -> String {
+    let mut lines: Vec<String> = steps(checks, next_max).iter().map(Step::to_string).collect();
     lines.extend(checks.iter().find_map(|check| check.outlook.clone()));
     for check in checks {
         let summary = match check.summary.char_indices().nth(chars_max) {

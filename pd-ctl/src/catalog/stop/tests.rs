@@ -50,6 +50,9 @@ async fn run<F: Future<Output = Result<CommandOutput, Failure>>>(
     assert!(is_followed, "{seen:?} led to {result:?}");
     match result {
         Ok(reply) => (reply.code, reply.text),
+        Err(failure) if failure.error_code.as_deref() == Some("BUSY") => {
+            (failure.code, failure.advice_for("hold"))
+        }
         Err(failure) => (failure.code, failure.words + &failure.advice.unwrap_or_default()),
     }
 }

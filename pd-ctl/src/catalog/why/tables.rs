@@ -40,7 +40,7 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
             (json, of_list(&list))
         }
     };
-    Ok(CommandOutput::listing(session.form, text, json))
+    Ok(CommandOutput::with_json(text, json))
 }
 
 fn of_list(list: &TableList) -> String {

@@ -3,6 +3,8 @@
 mod events;
 mod holds;
 mod load;
+mod removal;
+mod tables;
 mod zones;
 
 use std::time::Duration;

@@ -73,7 +73,6 @@ async function answer(state, url, response) {
       leader: "?",
       member: "pd-2",
       tidb_dashboard: state.tidbDashboard,
-      conditions: JSON.stringify([["pd-ctl hold ..", "only if the stop is planned"]]).replaceAll('"', "&quot;"),
       as_of: "?",
       as_of_ms: String(Date.now()),
     };

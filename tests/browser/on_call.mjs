@@ -161,7 +161,7 @@ async function happened(context, server) {
     await until(page, (it) => document.querySelectorAll(".events li").length === it, events);
   }
   await go(page, "events?store=1");
-  await waitForText(page, ".events", /at-risk · lasted 1 m 12 s for some storesfor store 1 after 1 m: 276/);
+  await waitForText(page, ".events", /unavailable · lasted 1 m 12 s for some storesfor store 1 after 1 m: 276/);
   assert.match(await page.locator('.track [data-severity="at-risk"]').getAttribute("title"), /, for 1 m 12 s: Stores 1 and 2 are down/);
   await go(page, "rules");
   await waitForText(page, "#rules-summary", /^1 of 2 rules is not met/);

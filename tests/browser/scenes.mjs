@@ -406,6 +406,7 @@ export const SCENES = {
       location: "zone=z1",
       tables: ["shop.orders", "shop.items", "shop.customers", "shop.payments", "table 131"],
       next: ["pd-ctl why store zone=z1", "pd-ctl hold zone=z1 --for 2h"],
+      steps: [{ action: "pd-ctl why store zone=z1" }, { action: "pd-ctl hold zone=z1 --for 2h", only_if: "the stop is planned" }],
     });
     const { code, severity, since_ms, stores, headline, summary } = lost;
     const state = (id) =>

@@ -11,16 +11,20 @@ use super::Scene;
 
 const SUGGESTED: &str = include_str!("../../../../pd-server/diagnosis/src/health/next.txt");
 
-/// Commands that change something or print no response, and `audit`, which quotes records as they are stored.
-const SKIPPED: [&str; 12] = [
-    "audit",
-    "add",
+/// Commands that change something or print no response, and those that quote records as they are stored.
+const SKIPPED: [&str; 16] = [
     "abort",
+    "add",
+    "audit",
     "bundle",
     "completion",
+    "disable",
+    "enable",
+    "events",
     "exit",
     "hand-back",
     "help",
+    "load",
     "remove-tombstone",
     "resign",
     "save",
@@ -28,7 +32,7 @@ const SKIPPED: [&str; 12] = [
 ];
 
 /// Reads that need arguments.
-const WITH_ARGUMENTS: [&str; 15] = [
+const WITH_ARGUMENTS: [&str; 16] = [
     "store 1",
     "store check up",
     "label store zone",
@@ -39,6 +43,7 @@ const WITH_ARGUMENTS: [&str; 15] = [
     "operator check 1000001",
     "config placement-rules show --region 1000000 --detail",
     "config placement-rules rule-bundle get pd",
+    "config placement-rules rule-bundle load --out=",
     "gc-state keyspace 4294967295",
     "hot history 0 1",
     "why store 1",

@@ -46,8 +46,13 @@ fn main() -> ExitCode {
             say(&format!("warning: ignored: {mistake}"));
         }
         let verdict = if config.file_mistakes.is_empty() { "good" } else { "usable" };
-        let without_effect = named(&config.without_effect);
-        return print(&format!("the configuration is {verdict}; known, without effect: {without_effect}"));
+        return print(&match config.without_effect.as_slice() {
+            [] => format!("the configuration is {verdict}"),
+            settings => format!(
+                "the configuration is {verdict}; these settings have no effect: {}",
+                settings.join(", ")
+            ),
+        });
     }
     redaction::choose(config.redaction);
     match logging::start(&config.log).map_err(anyhow::Error::from).and_then(|()| run(config)) {
@@ -93,7 +98,7 @@ fn run(config: Config) -> anyhow::Result<()> {
         "pd-server starts"
     );
     if !config.without_effect.is_empty() {
-        warn!(settings = named(&config.without_effect), "known, without effect");
+        warn!(settings = config.without_effect.join(", "), "these settings have no effect");
     }
     for reason in &config.missing_hosts {
         warn!(%reason, "nobody can connect to an advertised URL");
@@ -148,8 +153,4 @@ async fn hung_up() -> anyhow::Result<&'static str> {
     }
     signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?.recv().await;
     Ok("SIGHUP")
-}
-
-fn named(keys: &[String]) -> String {
-    if keys.is_empty() { "none".to_owned() } else { keys.join(", ") }
 }

@@ -100,6 +100,7 @@ pub use serving::{
 };
 pub use survey::{
     By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, HeatBand, HeatMeasure,
-    KeyMap, MapRequest, Outage, REGION_SILENT_MS, RegionCause, RegionProblem, RepairStop, ReportProgress,
-    RuleState, Survey, SurveyInput, SurveyStore, Survives, Unconfirmed, heat_bands, leaderless_ms,
+    KeyMap, LocationLabels, MapRequest, Outage, Outlook, REGION_SILENT_MS, RegionCause, RegionProblem,
+    RepairStop, ReportProgress, RuleState, Survey, SurveyInput, SurveyStore, Survives, Unconfirmed,
+    heat_bands, leaderless_ms,
 };

@@ -89,6 +89,15 @@ pub enum Refusal {
     Joint(RegionId),
     #[error("region {0} has no known leader")]
     NoLeader(RegionId),
+    /// The store of the Region's last leader has stopped or restarted, and no other leader has reported.
+    #[error("region {region} was led by store {store}, and has had no leader for {} as far as PD knows", Lasting(*for_ms))]
+    LeaderLost {
+        region: RegionId,
+        store: StoreId,
+        for_ms: u64,
+        /// A connected store with one of its other voters.
+        candidate: Option<StoreId>,
+    },
     #[error("store {0} holds a replica of the region already")]
     HoldsReplica(StoreId),
     #[error("store {0} holds no replica of the region")]
@@ -197,7 +206,7 @@ pub enum Refusal {
         /// The location label that would have to differ.
         label: String,
     },
-    #[error("store {store} uses {} of its disk, the limit is {}", Percent(*used_per_mille), Percent(*limit_per_mille))]
+    #[error("store {store} uses {} of its disk, the limit is {} (low-space-ratio)", Percent(*used_per_mille), Percent(*limit_per_mille))]
     LowSpace { store: StoreId, used_per_mille: u64, limit_per_mille: u64 },
     /// The store is too full even for a Region that has lost a voter.
     #[error(
@@ -226,9 +235,7 @@ pub enum Refusal {
         limit_bytes: u64,
     },
     /// The store limit is used up for now.
-    #[error(
-        "store {store}: the {kind} limit is {rate} per minute, and only {available} of the {needed} units that this replica costs have accrued"
-    )]
+    #[error("store {store} has used up its store limit of {rate} per minute for {kind}")]
     StoreLimit {
         store: StoreId,
         kind: LimitKind,
@@ -292,6 +299,8 @@ pub enum Refusal {
         up: usize,
         /// Number of stores by reason, the most frequent first.
         because: Vec<(RefusalKind, usize)>,
+        /// The rule that asks for the replica.
+        rule: Arc<RuleName>,
         /// A sentence that names the rule, and the labels that a new store needs. None when the configured
         /// rule applies and accepts any store.
         needs: Option<Box<str>>,
@@ -300,7 +309,7 @@ pub enum Refusal {
     NoLeaderTarget(RegionId),
     /// Removing the peer or its data would leave too few healthy voters. Where data is at stake, witnesses do
     /// not count.
-    #[error("region {region} has {healthy} other healthy voters, {needed} are needed")]
+    #[error("region {region} has too few other healthy voters: {healthy} instead of {needed}")]
     TooFewHealthy {
         region: RegionId,
         /// Healthy voters without the peer.
@@ -362,7 +371,7 @@ refusal_kinds! {
     IgnoredTransfer SpecialUse LeadersEvicted StoreSlow NetworkSlow LeadersRejected LeadersGranted Exclusive RuleForbids
     TooFewStores BreaksRules LabelForbids SharesLocation LowSpace Snapshots PendingPeers MovesInFlight StoreLimit
     PeerUnhealthy NotVoter WitnessInterval RecentlyScattered NoTarget NoLeaderTarget TooFewHealthy TimesOut Full
-    BadRequest Shadow StoreHeld DiskReserve KeepsCrashing ScatterQueued LoadUnknown
+    BadRequest Shadow StoreHeld DiskReserve KeepsCrashing ScatterQueued LoadUnknown LeaderLost
 }
 
 impl Refusal {
@@ -405,7 +414,9 @@ fn silence(store: StoreId, health: StoreHealth, silent_ms: u64, is_awaited: bool
     if health == StoreHealth::StreamClosed {
         return format!("store {store} has closed its heartbeat stream, and has not reconnected yet");
     }
-    format!("store {store} has sent no heartbeat for {} ({health:?})", Lasting(silent_ms))
+    let state =
+        if health.problem() == Some(crate::model::StoreProblem::Down) { "down" } else { "disconnected" };
+    format!("store {store} has sent no heartbeat for {}, and is {state}", Lasting(silent_ms))
 }
 
 /// Says which replicas a store with this exclusive label takes.

@@ -222,7 +222,7 @@ codes! {
         "A store has stopped sending heartbeats. PD recreates its replicas on other stores for every Region that still has a quorum.",
         "After `max-store-down-time` (30 min by default).",
         "Restart the store. If it will not come back, run `pd-ctl store delete ID`. If its data is lost for good, run `pd-ctl store delete ID --lost` instead, which cannot be undone, and frees its address for a [replacement](stores.md#replace-a-store-that-lost-its-disk).";
-    StoreDisconnected, "STORE_DISCONNECTED", Degraded, "{} is down",
+    StoreDisconnected, "STORE_DISCONNECTED", Degraded, "{} is disconnected",
         "A store is not sending heartbeats.",
         "After 20 s of silence, or 15 s if its heartbeat stream has closed. A store that reports a longer heartbeat interval, of up to 2 min, gets two intervals. A new leader reports a store that it has not heard from as soon as Region leaders report its peers as down, otherwise after 20 s, or 60 s if no earlier heartbeat is recorded.",
         "Restart the store, or check its log and its network connection to PD.";
@@ -286,6 +286,10 @@ codes! {
         "A new store tries to register at the address of a silent one. This happens when a store starts with an empty data directory, because its disk is lost or not mounted.",
         "Once the old store is silent, until it returns or is deleted. A new leader knows of it only after the next attempt.",
         "If the old data still exists, start the store on it. If it is lost for good, run `pd-ctl store delete ID --lost`, which cannot be undone, and [start the new store again](stores.md#replace-a-store-that-lost-its-disk).";
+    StoreRejected, "STORE_REJECTED", Blocked, "PD rejects {}",
+        "A store tries to register, but PD rejects its address, version or labels, so it exits.",
+        "Immediately, and until the store has registered or is deleted, or has not tried for 10 min.",
+        "Correct what the message names, and start the store again. Stores that have swapped their addresses are accepted once each has tried twice.";
     RepairBlocked, "REPAIR_BLOCKED", Blocked, "Repairs are blocked",
         "The planner cannot repair some Regions.",
         "When waiting alone will not remove the obstacle.",
@@ -318,8 +322,8 @@ codes! {
         "No store has bootstrapped this cluster yet.",
         "Immediately.",
         "Start a store with this member's client URL. If stores of a lost PD group are calling this member, the check gives their cluster ID and the command that recovers it.";
-    StoreMaintenance, "STORE_MAINTENANCE", Attention, "{} is down for maintenance",
-        "Stores on hold are down, as planned. Their Regions keep serving, but may not survive another failure.",
+    StoreMaintenance, "STORE_MAINTENANCE", Attention, "{} is stopped for maintenance",
+        "Stores on hold are stopped, as planned. Their Regions keep serving, but may not survive another failure.",
         "In place of `REGION_SHORT` and `STORE_DISCONNECTED`, as long as no other store has failed.",
         "No action is needed. Run `pd-ctl unhold` when the stores are back.";
     RegionPending, "REGION_PENDING", Attention, "Replicas are not catching up",
@@ -335,9 +339,21 @@ codes! {
         "After 10 min.",
         "PD moves the replicas apart unless `enable-location-replacement` is off or their rule has no `location_labels`. For a TiDB table, add `SURVIVAL_PREFERENCES` to its placement policy. If the number does not fall, `pd-ctl why region ID` shows what PD is waiting for.";
     ZonesIgnored, "ZONES_IGNORED", Attention, "PD ignores the zones of the stores",
-        "The stores have at least three values of the label `zone`, but `location-labels` is empty, so PD has placed the majority of some Regions in one zone.",
+        "The stores have at least three values of the label `zone`, but `location-labels` does not name it, or only after a smaller unit such as `host`, so PD has placed the majority of some Regions in one zone.",
         "Immediately.",
-        "Preview the moves with `pd-ctl plan set location-labels zone`, then run `pd-ctl config set location-labels zone`.";
+        "Preview the moves with `pd-ctl plan set location-labels zone`, then run `pd-ctl config set location-labels zone`. The check adds the other labels that your stores have.";
+    NoRedundancy, "NO_REDUNDANCY", Attention, "Regions would not survive the loss of a store",
+        "The cluster has at least three stores, but `max-replicas` or a placement rule asks for only one or two voters.",
+        "Immediately, while no store has failed.",
+        "Raise `max-replicas` to 3, or the count of the rule that `pd-ctl rules` shows. If you do not need redundancy, mute this check.";
+    ClusterVersionAhead, "CLUSTER_VERSION_AHEAD", Attention, "The cluster version is above that of some stores",
+        "Somebody has set `cluster-version` above the version of a store. That store keeps running, but cannot register again.",
+        "Immediately.",
+        "Set it back with `pd-ctl config set cluster-version VERSION`. It rises by itself once all stores are upgraded.";
+    LabelsMissing, "LABELS_MISSING", Attention, "Stores lack location labels",
+        "`location-labels` names a label that some or all stores lack, so PD cannot tell whether their replicas would fail together. TiFlash is not checked.",
+        "Immediately.",
+        "Give the stores the label in their configuration or with `pd-ctl store label ID KEY=VALUE`. If no store has it, it is probably mistyped in `location-labels`.";
     StoreFilling, "STORE_FILLING", Attention, "{} is running low on disk space",
         "A store's disk will be full within 6 h if it keeps growing as in the last hour. Replicas that PD has moved do not count.",
         "When it has grown for 15 min.",
@@ -428,7 +444,7 @@ codes! {
         "Add a member with `--join`, or remove one.";
     ClockAhead, "CLOCK_AHEAD", Attention, "The clock of {} is ahead",
         "A member's clock is ahead of the median of all members, so the member holds its timestamps back.",
-        "When it is 500 ms or more ahead.",
+        "When it is 500 ms or more ahead. Other members notice 3 s or more.",
         "Correct that member's clock (NTP).";
     TimestampsAhead, "TIMESTAMPS_AHEAD", Attention, "Timestamps are ahead of the clock",
         "Timestamps are ahead of the leader's clock, because a clock ran ahead earlier. They still increase, but TiDB computes ages from them.",

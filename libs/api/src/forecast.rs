@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 pub struct Forecast {
     /// The result in one sentence.
     pub summary: String,
-    /// False if the planning took too long. Then all numbers show only the part that was planned.
+    /// False if the planning took too long, or some Regions have not reported. The numbers are too low then.
     pub complete: bool,
     /// Replicas that are copied to another store.
     pub moves: u64,

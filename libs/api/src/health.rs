@@ -190,7 +190,7 @@ pub struct Work {
     pub stores: Vec<u64>,
     /// The part that is done since the work or this leader began, in permille.
     pub done_permille: u16,
-    /// Time left at the speed of the last 10 min, in ms. Null while nothing has moved.
+    /// Time left at the recent speed, in ms. Null while the work is stuck, or nothing has moved lately.
     pub left_ms: Option<u64>,
     /// What keeps it from going faster.
     pub limit: Option<String>,

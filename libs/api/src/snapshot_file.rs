@@ -219,7 +219,7 @@ pub fn check_snapshot(input: impl Read) -> io::Result<(SnapshotHead, u64)> {
 }
 
 fn cut(error: io::Error) -> io::Error {
-    if error.kind() == io::ErrorKind::UnexpectedEof { invalid("it was cut".to_owned()) } else { error }
+    if error.kind() == io::ErrorKind::UnexpectedEof { invalid("it is incomplete".to_owned()) } else { error }
 }
 
 fn damaged() -> io::Error {
@@ -262,7 +262,7 @@ mod tests {
         let file = file();
         for length in 0..file.len() {
             let error = check_snapshot(&file[..length]).unwrap_err().to_string();
-            assert_eq!(error, "it was cut", "{length} bytes");
+            assert_eq!(error, "it is incomplete", "{length} bytes");
         }
         let longer = [file.as_slice(), &[0]].concat();
         assert_eq!(check_snapshot(longer.as_slice()).unwrap_err().to_string(), "it is damaged");

@@ -12,7 +12,7 @@ const COMMENT_WORDS_MIN: usize = 3;
 /// A command to run, or an action in words.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Step {
-    /// The command or the action, as in `next`.
+    /// The command, or the action in words.
     pub action: String,
     /// What a command is for. An action in words explains itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -75,10 +75,15 @@ impl Step {
         Some(format!("only if {}{warning}", self.only_if.as_ref()?))
     }
 
-    /// The value of `next` for these steps.
+    /// The value of `next` for these steps. Older programs show only that, so a step that cannot be undone
+    /// keeps its condition there.
     #[must_use]
     pub fn actions(steps: &[Step]) -> Vec<String> {
-        steps.iter().map(|step| step.action.clone()).collect()
+        let action = |step: &Step| match step.caution().filter(|_| step.irreversible) {
+            Some(caution) => format!("{}  # {caution}", step.action),
+            None => step.action.clone(),
+        };
+        steps.iter().map(action).collect()
     }
 
     /// The steps of a response. An older version sends only `next`.

@@ -81,6 +81,7 @@ fn with_states(members: &str, rows: &[MemberRow]) -> Option<String> {
         }
         .into();
         if let Some(row) = row {
+            member["free"] = row.free_bytes.map(crate::units::bytes).into();
             let version = if row.version.is_empty() { "?" } else { &row.version };
             (member["role"], member["binary_version"]) = (row.role.word().into(), version.into());
         }

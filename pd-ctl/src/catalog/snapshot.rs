@@ -250,7 +250,7 @@ mod tests {
         let bytes = SnapshotEncoder::new(SnapshotHead { cluster_id: 7, revision: 9 }).finish();
         fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
         let refused = restore(&args(&file, &directory)).unwrap_err();
-        assert!(refused.words.contains("it was cut") && !directory.exists(), "{refused:?}");
+        assert!(refused.words.contains("it is incomplete") && !directory.exists(), "{refused:?}");
         fs::write(&file, &bytes).unwrap();
         // Neither `lost+found` nor an interrupted copy prevents the restore.
         fs::create_dir_all(directory.join("lost+found")).unwrap();

@@ -77,6 +77,7 @@ pub const MEMBERS: Layout = Layout::Columns {
         ("ROLE", At("/role")),
         ("STATE", At("/state")),
         ("ID", At("/member_id")),
+        ("FREE DISK", At("/free")),
         ("CLIENT URLS", At("/client_urls")),
         ("PEER URLS", At("/peer_urls")),
         ("PRIORITY", At("/leader_priority")),

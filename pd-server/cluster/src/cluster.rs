@@ -1,7 +1,6 @@
 //! The handle of a running cluster. Handlers send requests to the owner through it, and read the Regions and
 //! stores that the owner publishes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -41,6 +40,7 @@ use crate::rules::writer::RuleWriter;
 use crate::stores::growth::Growth;
 use crate::stores::holds::Holds;
 use crate::stores::min_resolved::MinResolved;
+use crate::stores::rejections::RejectedStore;
 use crate::stores::{StoreHeartbeat, StoreRecords, changes, weights};
 use crate::{OperatorLogView, Reachability, Stores};
 
@@ -59,8 +59,8 @@ pub struct Cluster {
     pub(crate) wall: Arc<WallClock>,
     pub(crate) members: pd_member::Members,
     reach: Reachability,
-    /// When a new store was last rejected at the address of each of these stores, in ms since 1970.
-    pub(crate) rejected_replacements: Mutex<BTreeMap<u64, u64>>,
+    /// The last rejected registration of each store.
+    pub(crate) rejected_stores: Mutex<Vec<RejectedStore>>,
     pub(crate) rules: Arc<PlacementRuleOwner>,
     pub(crate) labels: Arc<RegionLabelOwner>,
     pub(crate) recovery: Arc<UnsafeRecovery>,
@@ -185,7 +185,7 @@ impl Cluster {
             requests,
             members: pd.members.clone(),
             reach,
-            rejected_replacements: Mutex::default(),
+            rejected_stores: Mutex::default(),
             rules,
             labels,
             recovery,

@@ -56,6 +56,7 @@ pub use stores::node_states::prepared_bytes;
 pub use stores::published::Stores;
 pub use stores::reachability::{Reachability, UnreachedStore};
 pub use stores::refusal::StoreRefusal;
+pub use stores::rejections::RejectedStore;
 pub use stores::scores::Scores;
 pub use stores::selector::store_names;
 pub use stores::weights::WeightChange;

@@ -478,7 +478,7 @@ mod tests {
         let mut bytes = std::fs::read(&path).unwrap();
         bytes.pop();
         std::fs::write(&path, bytes).unwrap();
-        assert!(refused(&cut).contains("it was cut"));
+        assert!(refused(&cut).contains("it is incomplete"));
     }
 
     #[test]

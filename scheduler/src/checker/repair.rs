@@ -127,6 +127,7 @@ fn repair(
     }
     fix.check_allowed(&control.cluster, now)?;
     control.cluster.check_majority(view, now)?;
+    crate::survey::check_leader(&control.cluster, view, now)?;
 
     let urgency = control.cluster.unhealthy.urgency(view.meta.id);
     let (cause, steps) = steps_of(fix, &control.cluster, now, slot, view, stores).inspect_err(|_| {

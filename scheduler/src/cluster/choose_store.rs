@@ -385,7 +385,14 @@ fn no_target(
     let is_any_store = list.is_configured && location.is_none();
     let needs = (!is_any_store).then(|| needed_store(place.rule, rule_name, location));
 
-    Refusal::NoTarget { region: region.meta.id, stores, up, because, needs }
+    Refusal::NoTarget {
+        region: region.meta.id,
+        stores,
+        up,
+        because,
+        rule: Arc::new(rule_name.clone()),
+        needs,
+    }
 }
 
 /// By how many Regions each store counts as larger for the replicas that it has of the Region's table. Only

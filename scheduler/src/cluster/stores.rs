@@ -115,12 +115,9 @@ impl Store {
         let silent_ms = self.silent_ms(now);
         let is_long = silent_ms >= config.max_store_down_time_ms && self.held_until.is_none();
         let is_new = self.last_heartbeat.is_none();
-        // If the whole cluster was stopped overnight, the record shows every store as silent. Each store gets
-        // time to send its first heartbeat to this planner before its replicas are replaced.
-        let first_heartbeat_timeout_ms = RECORD_MS_MAX.min(config.max_store_down_time_ms);
-        let had_time = !is_new || now.ms_since(self.awaited_since) >= first_heartbeat_timeout_ms;
+        let had_time = now >= self.excused_until(config);
         let disconnected_ms = self.disconnected_ms();
-        if is_long && had_time {
+        if self.down_at(config).is_some_and(|down_at| now >= down_at) {
             StoreHealth::Down
         } else if is_new && now < self.awaited_until() {
             StoreHealth::Awaited(match silent_ms {
@@ -139,6 +136,21 @@ impl Store {
         } else {
             StoreHealth::Connected
         }
+    }
+
+    /// If the whole cluster was stopped overnight, the record shows every store as silent. Each store gets
+    /// time to send its first heartbeat to this planner before its replicas are replaced.
+    fn excused_until(&self, config: &Config) -> Time {
+        match self.last_heartbeat {
+            None => self.awaited_since.after_ms(RECORD_MS_MAX.min(config.max_store_down_time_ms)),
+            Some(_) => Time(0),
+        }
+    }
+
+    /// When the store is down if it stays silent. `None` while it is on hold.
+    pub fn down_at(&self, config: &Config) -> Option<Time> {
+        let due = self.silent_since().after_ms(config.max_store_down_time_ms);
+        self.held_until.is_none().then(|| due.max(self.excused_until(config)))
     }
 
     /// The silence after which the store is disconnected. It grows with `pd-store-heartbeat-tick-interval`.

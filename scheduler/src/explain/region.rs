@@ -82,6 +82,7 @@ fn explain_repair(
     let cluster = &control.cluster;
     explanation.now.extend(control.may_start(OperatorKind::Replica).err());
     explanation.now.extend(fix.check_allowed(cluster, now).err());
+    explanation.now.extend(crate::survey::check_leader(cluster, view, now).err());
 
     let mut stores = Vec::new();
     let planned = checker::steps_of(fix, cluster, now, slot, view, &mut stores);

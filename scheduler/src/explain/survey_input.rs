@@ -1,10 +1,10 @@
 //! Creates the copy of the planner's state that a survey needs. It takes as long as a few heartbeats.
 
-use super::unfinished::{all_drains, repairs};
+use super::unfinished::{all_drains, repairs, without_targets};
 use crate::cluster::{CheckerName, Cluster, Store};
 use crate::config::Config;
 use crate::index::StoreLists;
-use crate::model::{StoreId, StoreState, Time, is_compute_label};
+use crate::model::{StoreId, StoreProblem, StoreState, Time, is_compute_label};
 use crate::operator::{OperatorController, TargetRole};
 use crate::refusal::Refusal;
 use crate::survey::{Domains, OPERATORS_MAX, SurveyInput, SurveyStore};
@@ -13,11 +13,13 @@ use crate::survey::{Domains, OPERATORS_MAX, SurveyInput, SurveyStore};
 pub(crate) fn survey_input(control: &OperatorController, now: Time) -> SurveyInput {
     let cluster = &control.cluster;
     let (repairs, repairs_left, repairs_wait) = repairs(control, now);
+    let placement = cluster.placement(now);
     SurveyInput {
         at: now,
         domains: Domains::of(cluster),
         began: cluster.began,
-        placement: cluster.placement(now),
+        without_targets: without_targets(cluster, &placement, now),
+        placement,
         halted: cluster.config.halt_scheduling,
         spreads_replicas: cluster.config.enable_location_replacement,
         repairs_paused: [CheckerName::Rule, CheckerName::Replica]
@@ -69,11 +71,15 @@ pub(crate) fn survey_store(cluster: &Cluster, now: Time, store: &Store) -> Surve
     // A compute node of TiFlash fills its disk with a cache on purpose.
     let is_compute = store.meta.labels.iter().any(|label| is_compute_label(&label.key, &label.value));
     let needs_space = !is_gone && !is_compute;
+    // A store that is down by its record loses its replicas as soon as their leaders confirm that.
+    let is_due = store.state() != StoreState::Up
+        || store.health(now, &cluster.config).problem() == Some(StoreProblem::Down);
     SurveyStore {
         store: store.meta.id,
         node_state: store.meta.node_state,
         status: cluster.store_status(store.meta.id, now),
         has_reported: store.last_heartbeat.is_some(),
+        replaced_from: if is_due { Some(now) } else { store.down_at(&cluster.config) },
         reported_replicas: store.stats.region_count,
         known_replicas: lists.map_or(0, StoreLists::count),
         bytes: lists.map_or(0, |l| l.weight_kib() << 10),

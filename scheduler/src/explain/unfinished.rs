@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{Subject, explain_region};
+use crate::checker::{self, PlacementFix};
 use crate::cluster::{Cluster, LEARNING_MS_MAX, Store};
-use crate::index::{ListRole, StoreLists};
+use crate::index::{ListRole, Slot, StoreLists};
 use crate::model::{NodeState, RegionId, StoreId, StoreState, Time};
-use crate::operator::OperatorController;
+use crate::operator::{Cause, OperatorController};
+use crate::placement::Placement;
 use crate::refusal::{Refusal, RefusalKind};
-use crate::survey::{Drain, RepairStop};
+use crate::survey::{Drain, RepairStop, check_leader};
 
 /// Regions that are examined for each drain, and for all repairs together. Each one needs a check of all
 /// stores.
@@ -26,6 +28,12 @@ const REFILL_MS_MAX: u64 = 10 * 60 * 1_000;
 /// A Region is reported when this many of its operators timed out in a row. A single timeout may be a
 /// coincidence.
 const TIMEOUTS_MIN: u64 = 2;
+
+/// For this many silent stores, a few Regions are examined to see whether they could be repaired.
+const SILENT_STORES_CHECKED: usize = 8;
+const SILENT_STORE_CHECKS: usize = 4;
+/// Those Regions are the first with a majority among this many.
+const SILENT_STORE_SCAN: usize = 32;
 
 /// The progress of all stores that are being removed.
 pub(super) fn all_drains(control: &OperatorController, now: Time) -> Vec<Drain> {
@@ -59,8 +67,8 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     let lists = index.store(store);
     let left = lists.map_or(0, StoreLists::count);
     let left_bytes = lists.map_or(0, |l| l.weight_kib() << 10);
-    let first = lists.into_iter().flat_map(|l| ListRole::ALL.into_iter().flat_map(|r| l.role(r).all(0)));
-    let checked: Vec<RegionId> = first.take(checks).map(|slot| index.counters(slot).id()).collect();
+    let checked: Vec<RegionId> =
+        regions_on(&control.cluster, store).take(checks).map(|slot| index.counters(slot).id()).collect();
     let held_up = |region: &RegionId| Some((*region, held_up(control, now, *region)?));
     let waiting: Vec<_> = checked.iter().filter_map(held_up).collect();
     // The drain is stopped only if all examined Regions are stopped. One that makes progress or waits for its
@@ -84,6 +92,57 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
         stopped,
         waits,
     }
+}
+
+/// The Regions that the store led come last, because they may only be waiting for an election.
+fn regions_on(cluster: &Cluster, store: StoreId) -> impl Iterator<Item = Slot> + '_ {
+    let mut roles = ListRole::ALL;
+    roles.sort_by_key(|role| *role == ListRole::Leader);
+    cluster
+        .index
+        .store(store)
+        .into_iter()
+        .flat_map(move |lists| roles.into_iter().flat_map(|it| lists.role(it).all(0)))
+}
+
+/// Tries out the repair that the silent stores will need, so that nobody is promised one that cannot start.
+pub(super) fn without_targets(
+    cluster: &Cluster,
+    placement: &Placement,
+    now: Time,
+) -> Vec<(StoreId, Refusal)> {
+    let no_target = |store: StoreId, slot: Slot| {
+        let view = cluster.index.view(slot);
+        let fit = cluster.fit(&view, &[], now);
+        let lost = fit.peers().iter().find(|it| it.peer.store == store)?;
+        let fix = match lost.rule {
+            Some(rule) => {
+                PlacementFix::Replace { old: lost.peer, cause: Cause::ReplaceDownPeer, learner: None, rule }
+            }
+            None => checker::next_fix(&view, cluster, now)?,
+        };
+        let mut stores = Vec::new();
+        let refusal = checker::steps_of(fix, cluster, now, slot, &view, &mut stores).err()?;
+        let is_busy = |it: &Refusal| it.may_pass() && it.kind() != RefusalKind::StoreSilent;
+        match refusal {
+            Refusal::NoTarget { .. } if !stores.iter().any(is_busy) => Some(refusal),
+            // The planner would wait for that store, unless another one will do once it is down.
+            Refusal::StoreSilent { .. } => placement.short_rule_at(&view.meta.start_key),
+            _ => None,
+        }
+    };
+    let of_store = |store: StoreId| {
+        let has_majority = |slot: &Slot| cluster.check_majority(&cluster.index.view(*slot), now).is_ok();
+        let repairable = regions_on(cluster, store).take(SILENT_STORE_SCAN).filter(has_majority);
+        let all = repairable.take(SILENT_STORE_CHECKS).map(|slot| no_target(store, slot));
+        Some((store, all.collect::<Option<Vec<_>>>()?.into_iter().next()?))
+    };
+    let is_silent = |store: &&Store| {
+        store.state() != StoreState::Tombstone && store.health(now, &cluster.config).problem().is_some()
+    };
+    let silent = cluster.stores.iter().filter(is_silent).map(|store| store.meta.id);
+    let with_replicas = silent.filter(|store| regions_on(cluster, *store).next().is_some());
+    with_replicas.take(SILENT_STORES_CHECKED).filter_map(of_store).collect()
 }
 
 /// Returns the repairs that are refused for a lasting reason, the number of all repairs, and why one of them
@@ -113,6 +172,15 @@ pub(super) fn repairs(control: &OperatorController, now: Time) -> (Vec<RepairSto
 
 /// The refusal that decides about a Region without an operator.
 fn refused(control: &OperatorController, now: Time, region: RegionId) -> Option<Refusal> {
+    let cluster = &control.cluster;
+    let view = cluster.index.view(cluster.index.find(region)?);
+    if let Err(refusal) = cluster.check_majority(&view, now) {
+        return knows_stores(cluster, now).then_some(refusal);
+    }
+    // Even a running operator gets nowhere then.
+    if let Err(refusal) = check_leader(cluster, &view, now) {
+        return Some(refusal);
+    }
     let explained = explain_region(control, now, region).filter(|e| e.operator.is_none())?;
     let decided = deciding(&explained.now)?;
     (stops_all(decided) || knows_stores(&control.cluster, now)).then(|| decided.clone())
@@ -185,6 +253,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::NoLeaderTarget(_)
         | Refusal::TooFewHealthy { .. }
         | Refusal::NoLeader(_)
+        | Refusal::LeaderLost { .. }
         | Refusal::LowSpace { .. }
         | Refusal::DiskReserve { .. }
         | Refusal::AlmostFull(_)

@@ -63,19 +63,17 @@ pub(super) fn of(
     work: &StoreMap<StoreWork>,
     measured_bytes_per_s: Option<u64>,
 ) -> Option<ForecastDuration> {
-    let (ms, basis) = match measured_bytes_per_s {
-        Some(speed) => {
-            let bytes = work.values().map(|work| work.received_bytes.max(work.given_bytes)).max()?;
-            (bytes.saturating_mul(1_000).checked_div(speed)?, DurationBasis::Measured)
-        }
-        None => {
-            let limits = work.iter().flat_map(|(store, work)| LimitKind::ALL.map(|kind| (store, work, kind)));
-            let times = limits.filter_map(|(store, work, kind)| {
-                let (rate, _) = cluster.limit(store, kind, Time(0));
-                work.units(kind).saturating_mul(60_000).checked_div(rate.0)
-            });
-            (times.max()?, DurationBasis::StoreLimits)
-        }
+    let bytes = work.values().map(|work| work.received_bytes.max(work.given_bytes)).max()?;
+    let measured = measured_bytes_per_s.and_then(|speed| bytes.saturating_mul(1_000).checked_div(speed));
+    let limits = work.iter().flat_map(|(store, work)| LimitKind::ALL.map(|kind| (store, work, kind)));
+    let limited = limits.filter_map(|(store, work, kind)| {
+        let (rate, _) = cluster.limit(store, kind, Time(0));
+        work.units(kind).saturating_mul(60_000).checked_div(rate.0)
+    });
+    // A measurement can include the first burst, which the limits do not allow again.
+    let (ms, basis) = match (measured, limited.max()) {
+        (Some(ms), limited) if Some(ms) >= limited => (ms, DurationBasis::Measured),
+        (_, limited) => (limited?, DurationBasis::StoreLimits),
     };
     (ms > 0).then_some(ForecastDuration { ms, basis })
 }
@@ -100,6 +98,7 @@ mod tests {
         assert_eq!(of(&cluster, &work, None), Some(limited), "15 replicas per minute");
         let measured = ForecastDuration { ms: 300_000, basis: DurationBasis::Measured };
         assert_eq!(of(&cluster, &work, Some(10)), Some(measured));
+        assert_eq!(of(&cluster, &work, Some(1_000)), Some(limited), "a burst does not last");
     }
 
     #[test]

@@ -10,7 +10,7 @@ mod copy;
 mod duration;
 mod trial;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::cluster::{Cluster, SlowStores, Stores};
@@ -19,7 +19,7 @@ use crate::explain::LoadLevel;
 use crate::heat::Heat;
 use crate::index::{ListRole, RegionReader, StoreLists};
 use crate::model::{RegionId, StoreId, StoreLabel, Time};
-use crate::operator::Cause;
+use crate::operator::{Cause, OperatorController, OperatorView, Step};
 use crate::planner::StoreProgress;
 use crate::refusal::Refusal;
 use crate::rules::{PlacementRules, RegionLabels};
@@ -63,6 +63,9 @@ pub struct ForecastInput {
     measured_bytes_per_s: Option<u64>,
     /// Number of Regions that the balance leaves alone for now, because they were scattered.
     recently_scattered: u64,
+    /// Regions that have an extra peer, because a replica is moving.
+    moving: BTreeSet<RegionId>,
+    knows_all_regions: bool,
 }
 
 /// What the planner does after a change.
@@ -70,13 +73,15 @@ pub struct ForecastInput {
 pub struct Forecast {
     /// False if the planning was ended early. Then all numbers show only the part that was planned.
     pub is_complete: bool,
+    /// False if some Regions have not reported. What would happen to those is missing.
+    pub knows_all_regions: bool,
     /// All stores, ordered by ID. Those that join have the highest IDs.
     pub stores: Vec<StoreForecast>,
     /// Replicas that are copied to another store.
     pub moves: u64,
     /// Size of these replicas.
     pub moved_bytes: u64,
-    /// Replicas that are removed without a new one on another store.
+    /// Working replicas that are removed without a new one on another store.
     pub removed: u64,
     pub leader_transfers: u64,
     /// The reasons for all of that.
@@ -141,10 +146,11 @@ pub struct UnplacedRegion {
 
 impl ForecastInput {
     pub(crate) fn new(
-        cluster: &Cluster,
+        control: &OperatorController,
         progress: impl Iterator<Item = StoreProgress>,
         now: Time,
     ) -> ForecastInput {
+        let cluster = &control.cluster;
         ForecastInput {
             now,
             config: cluster.config.clone(),
@@ -161,6 +167,12 @@ impl ForecastInput {
                 .collect(),
             measured_bytes_per_s: duration::measured_bytes_per_s(progress),
             recently_scattered: cluster.scattered.held(now).count() as u64,
+            moving: control
+                .operators()
+                .filter(|it| has_extra_peer(cluster, it))
+                .map(|it| it.region)
+                .collect(),
+            knows_all_regions: knows_all_regions(cluster),
         }
     }
 
@@ -177,6 +189,8 @@ impl ForecastInput {
     ) -> Result<Forecast, Refusal> {
         let config = change.config.as_ref().unwrap_or(&self.config);
         let mut trial = Trial::new(copy::planner_after(self, change)?, self.now, config, &change.lost);
+        trial.moving.clone_from(&self.moving);
+        trial.counts_learners = change.rules.is_some() || self.config.halt_scheduling;
         let ids: Vec<StoreId> = trial.cluster().stores.iter().map(|store| store.meta.id).collect();
         let before = |id: &StoreId| StoreLoad {
             leaders: self.leaders.get(*id).copied().unwrap_or(0),
@@ -195,6 +209,7 @@ impl ForecastInput {
         let measured = self.measured_bytes_per_s.filter(|_| has_same_limits);
         Ok(Forecast {
             is_complete,
+            knows_all_regions: self.knows_all_regions,
             stores: stores.map(|((id, before), after)| StoreForecast { store: *id, before, after }).collect(),
             moves: trial.sum(|work| work.moves),
             moved_bytes: trial.sum(|work| work.moved_bytes),
@@ -212,6 +227,22 @@ impl ForecastInput {
             recently_scattered: if change.joined.is_empty() { self.recently_scattered } else { 0 },
         })
     }
+}
+
+fn has_extra_peer(cluster: &Cluster, operator: &OperatorView) -> bool {
+    let Some(slot) = cluster.index.find(operator.region) else { return false };
+    let (region, steps) = (cluster.index.view(slot).meta, || operator.steps.iter());
+    steps().any(|step| matches!(step, Step::AddLearner(peer) if region.peer(peer.id).is_some()))
+        && steps().any(|step| matches!(step, Step::RemovePeer(peer) if region.peer(peer.id).is_some()))
+}
+
+/// After a recovery, the index can cover all keys with outdated Regions. Scheduling is halted then, so the
+/// stores' own counts must roughly agree with it.
+fn knows_all_regions(cluster: &Cluster) -> bool {
+    let stores = || cluster.stores.iter().filter(|store| store.last_heartbeat.is_some());
+    let reported: u64 = stores().map(|store| store.stats.region_count).sum();
+    let known: u64 = stores().map(|store| load(cluster, store.meta.id).replicas).sum();
+    cluster.index.is_complete() && (!cluster.config.halt_scheduling || reported <= known + known / 10)
 }
 
 fn load(cluster: &Cluster, store: StoreId) -> StoreLoad {

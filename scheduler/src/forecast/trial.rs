@@ -1,6 +1,6 @@
 //! Runs a copy of the planner until it has nothing left to do.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ use crate::effect::{Effect, OperatorChange, OperatorEvent};
 use crate::explain::{LoadLevel, store_levels};
 use crate::heat::places;
 use crate::index::{PeerEdits, Slot};
-use crate::model::{Peer, PeerId, RegionId, RegionReport, RegionView, StoreId, Time};
+use crate::model::{Peer, PeerId, PeerRole, RegionId, RegionReport, RegionView, StoreId, Time};
 use crate::operator::{Cause, OperatorKind, OperatorView, Step, outcome};
 use crate::planner::Planner;
 use crate::refusal::Refusal;
@@ -33,6 +33,10 @@ pub(super) struct Trial {
     density: Density,
     /// Operators that were started and are not carried out yet.
     started: VecDeque<OperatorView>,
+    /// Regions whose next removal only completes a move.
+    pub moving: BTreeSet<RegionId>,
+    /// If false, the learners that are removed from ordinary stores are left over from cancelled moves.
+    pub counts_learners: bool,
     pub causes: BTreeMap<Cause, CauseWork>,
     pub work: StoreMap<StoreWork>,
     /// The part of the work that balances load, and therefore comes first.
@@ -51,6 +55,8 @@ impl Trial {
             now,
             density,
             started: VecDeque::new(),
+            moving: BTreeSet::new(),
+            counts_learners: false,
             causes: BTreeMap::new(),
             work: StoreMap::default(),
             work_for_load: StoreMap::default(),
@@ -266,7 +272,16 @@ impl Trial {
         done.leader_transfers += u64::from(leader != before.leader.store);
         let disk_bytes = self.density.disk_bytes(weight_kib);
         // A moved replica counts once before and once after.
-        done.removed += before.meta.peers.len().saturating_sub(after.len()) as u64;
+        let removed = before.meta.peers.len().saturating_sub(after.len());
+        let cluster = &self.planner.control.cluster;
+        let is_spare = |peer: &&Peer| {
+            let store = cluster.store_status(peer.store, self.now);
+            let is_leftover = peer.role == PeerRole::Learner && !store.is_exclusive && !self.counts_learners;
+            (is_leftover || store.health.is_dead()) && after.iter().all(|kept| kept.id != peer.id)
+        };
+        let spare = before.meta.peers.iter().filter(is_spare).count();
+        let completes_move = removed > 0 && self.moving.remove(&before.meta.id);
+        done.removed += removed.saturating_sub(spare.max(completes_move.into())) as u64;
         let Cluster { stores, config, .. } = &mut self.planner.control.cluster;
         let has_data =
             |peers: &[Peer], store| peers.iter().any(|p| p.store == store && !config.is_witness(p));

@@ -50,11 +50,14 @@ impl StoreStatus {
         keeps_voters(self.health, self.is_offline)
     }
 
-    /// When the Regions of this store lost their leaders: at its restart, or at its last heartbeat if it is
-    /// silent.
+    /// When a Region that this store led lost its leader, given the Region's last report: when the store fell
+    /// silent, or when it restarted. A Region can report some seconds after its store's last heartbeat.
     #[must_use]
-    pub fn leaders_lost_at(&self) -> Option<Time> {
-        if self.health.problem().is_some() { Some(self.silent_since) } else { self.restarted_at }
+    pub fn leader_lost_at(&self, last_report: Time) -> Option<Time> {
+        match self.health.problem() {
+            Some(_) => Some(self.silent_since.max(last_report)),
+            None => self.restarted_at.filter(|restart| last_report <= *restart),
+        }
     }
 }
 

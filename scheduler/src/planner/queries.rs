@@ -216,7 +216,7 @@ impl Planner {
     /// What a forecast needs from this planner. It does not read the Regions, so it takes little time.
     #[must_use]
     pub fn forecast_input(&self, now: Time) -> ForecastInput {
-        ForecastInput::new(&self.control.cluster, self.store_progress(now), now)
+        ForecastInput::new(&self.control, self.store_progress(now), now)
     }
 
     /// The progress of a store's drain. None when the store is not being removed.

@@ -95,8 +95,9 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::ScatterQueued => Refusal::ScatterQueued(region),
         RefusalKind::NoTarget => {
             let because = vec![(RefusalKind::StoreBusy, 2), (RefusalKind::SchedulerPaused, 1)];
-            Refusal::NoTarget { region, stores: 3, up: 3, because, needs: None }
+            Refusal::NoTarget { region, stores: 3, up: 3, because, rule: Arc::default(), needs: None }
         }
+        RefusalKind::LeaderLost => Refusal::LeaderLost { region, store, for_ms: SOME_MS, candidate: None },
         RefusalKind::NoLeaderTarget => Refusal::NoLeaderTarget(region),
         RefusalKind::TooFewHealthy => Refusal::TooFewHealthy { region, healthy: 1, needed: 2 },
         RefusalKind::TimesOut => {

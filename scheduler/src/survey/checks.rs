@@ -10,9 +10,10 @@ use bytes::Bytes;
 use super::classify::RegionProblem;
 use super::finding::{ClusterHealth, Finding, FindingSubject, RegionCause, SUBJECTS_MAX};
 use super::progress::heard;
+use super::silent::leader_lost;
 use super::survey_input::{SurveyInput, SurveyStore};
 use super::unhealthy_regions::{ProblemDetails, SameProblem};
-use super::{Outage, RepairStop, Survey, outages};
+use super::{Outage, RepairStop, Survey, outages, outlook};
 use crate::model::{RegionId, StoreId, StoreProblem, Time};
 use crate::refusal::{Refusal, RefusalKind};
 
@@ -75,7 +76,7 @@ pub enum FindingKind {
     Saturated,
     /// Regions with several voters in one zone, although another zone has room.
     Crowded,
-    /// Regions with a majority in one zone, because `location-labels` does not name the zones of the stores.
+    /// Regions with a majority in one zone, because `location-labels` does not begin with the zones of the stores.
     ZonesIgnored,
 }
 
@@ -105,9 +106,13 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     // Drains and repairs that cannot continue. Missing stores are not reported twice.
     findings.extend(blocked_drains(survey));
     let shortage_is_reported = has_cause(&findings, RegionCause::TooFewStores);
-    findings.extend(blocked_repairs(survey, shortage_is_reported));
-    let shortage_is_explained = shortage_is_reported || learning || !blamed.is_empty() || all_are_silent;
-    findings.extend(too_few_stores(survey, shortage_is_explained));
+    let lacks_quorum = findings.iter().any(|it| it.kind == FindingKind::Region(RegionProblem::NoQuorum));
+    findings.extend(blocked_repairs(survey, |kind| match kind {
+        RefusalKind::NoTarget => shortage_is_reported,
+        RefusalKind::TooFewHealthy => lacks_quorum,
+        _ => false,
+    }));
+    findings.extend(too_few_stores(survey).filter(|_| !shortage_is_reported && !learning));
 
     // Scheduling that a user has stopped.
     findings.extend(halted(survey, &findings));
@@ -125,10 +130,21 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     findings.extend(crowded_regions(survey));
     findings.extend(ignored_zones(survey));
 
+    for finding in &mut findings {
+        finding.outlook = outlook::of(finding, input);
+    }
     findings.sort_by_key(|f| f.kind);
     let survives =
         input.domains.survives(survey.pages.iter().map(|page| page.survives).max().unwrap_or(usize::MAX));
-    ClusterHealth { at: input.at, learning, began: input.began, heard: heard(survey), findings, survives }
+    ClusterHealth {
+        at: input.at,
+        learning,
+        began: input.began,
+        heard: heard(survey),
+        findings,
+        survives,
+        labels: input.domains.labels.clone(),
+    }
 }
 
 /// The stores that the findings name as a cause, or as contributing to one.
@@ -339,6 +355,11 @@ fn silent_regions(survey: &Survey) -> Option<Finding> {
         finding.since = finding.since.min(Some(silent.since));
         let room = SUBJECTS_MAX - finding.subjects.len();
         finding.subjects.extend(silent.regions.iter().take(room).copied().map(FindingSubject::Region));
+        if finding.reason.is_none() {
+            let status = |id| survey.input.stores.iter().find(|it| it.store == id).map(|it| it.status);
+            let first = silent.regions.first().and_then(|region| survey.reader.get_by_id(*region));
+            finding.reason = first.map(|region| leader_lost(&region, status, now));
+        }
     }
     found
 }
@@ -381,17 +402,13 @@ fn silent_stores(
     kinds.into_values()
 }
 
-/// A rule that too few stores match. `is_explained` is true if other findings cover the shortage, or if the
-/// planner may not have heard from the stores yet.
-fn too_few_stores(survey: &Survey, is_explained: bool) -> Option<Finding> {
+/// A rule that too few stores would match even if the silent ones returned.
+fn too_few_stores(survey: &Survey) -> Option<Finding> {
     let input = &survey.input;
     let reason = input.placement.short_rules().into_iter().next();
     let Some(Refusal::TooFewStores(shortage)) = &reason else { return None };
-
-    // A store with only learners is not blamed yet, and may be restarting or on hold.
-    let is_disconnected =
-        |store: &SurveyStore| store.status.health.problem() == Some(StoreProblem::Disconnected);
-    if is_explained || input.expected().any(is_disconnected) {
+    let silent = input.expected().filter(|store| store.status.health.problem().is_some()).count();
+    if shortage.stores + silent >= shortage.needed {
         return None;
     }
 
@@ -577,10 +594,12 @@ fn blocked_drains(survey: &Survey) -> impl Iterator<Item = Finding> + use<> {
     })
 }
 
-/// Repairs whose refusal lasts. A lack of targets is left out if a finding already reports too few stores.
-fn blocked_repairs(survey: &Survey, shortage_is_reported: bool) -> impl Iterator<Item = Finding> {
-    let is_new =
-        move |stop: &&RepairStop| !shortage_is_reported || stop.refusal.kind() != RefusalKind::NoTarget;
+/// Repairs whose refusal lasts, unless another finding already reports that kind of refusal.
+fn blocked_repairs(
+    survey: &Survey,
+    is_reported: impl Fn(RefusalKind) -> bool,
+) -> impl Iterator<Item = Finding> {
+    let is_new = move |stop: &&RepairStop| !is_reported(stop.refusal.kind());
     survey.input.repairs.iter().filter(is_new).map(move |stop| blocked_repair(stop, survey))
 }
 

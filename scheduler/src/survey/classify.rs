@@ -1,7 +1,7 @@
 //! Derives the severity and the cause of a Region's problem from its fit.
 
 use super::finding::RegionCause;
-use crate::model::{StoreId, Time};
+use crate::model::{PeerRole, StoreId, Time};
 use crate::placement::{PeerFit, PeerState, ProblemKinds, RegionFit};
 
 /// The problem of a Region. If there are several, only the worst counts.
@@ -61,7 +61,11 @@ pub(super) fn classify(
     }
     let (wanted, voters) = (fit.wanted, fit.voters());
     let lost = || fit.peers().iter().filter_map(Lost::of);
-    let (first, last) = (lost().min(), lost().max());
+    // A lost learner, such as one of TiFlash, does not explain a lack of voters.
+    let lost_voters =
+        || fit.peers().iter().filter(|it| it.peer.role != PeerRole::Learner).filter_map(Lost::of);
+    let first = lost_voters().min().or_else(|| lost().min());
+    let last = lost_voters().max().or_else(|| lost().max());
     // A lost replica is the cause even if there are too few stores.
     let too_few =
         |lost: Option<Lost>| (lost.is_none() && lacks_stores()).then_some(RegionCause::TooFewStores);

@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use input::number_text::grouped;
 use smallvec::SmallVec;
 
+use super::location_labels::{LocationLabels, ZONE, value};
 use crate::cluster::Cluster;
 use crate::index::{RegionReader, RegionRef, StoreSlot};
-use crate::model::{Peer, StoreId, StoreLabel, StoreProblem};
+use crate::model::{Peer, StoreId, StoreLabel, StoreProblem, StoreState};
 use crate::serving::{Needs, PeerSet, Purpose};
 
-/// The labels that count as levels while `location-labels` is empty, the widest first.
-const USUAL_LEVELS: [&str; 3] = ["zone", "rack", "host"];
+/// The domain of a store that lacks the label. It may be any of the others.
+const UNKNOWN: usize = usize::MAX;
 /// More separate failures than this within the widest domain are reported as one.
 const SEPARATE_MAX: usize = 3;
 
@@ -21,8 +22,9 @@ const SEPARATE_MAX: usize = 3;
 pub struct Domains {
     /// The keys of the labels, the widest first.
     levels: Vec<String>,
-    /// False if the levels only come from the labels of the stores, so that the planner ignores them.
-    are_configured: bool,
+    /// The level at which Regions should survive: that of the zones if the planner ignores them, else the widest.
+    judged_level: usize,
+    pub(super) labels: LocationLabels,
     /// Each store with its value at each level, by the store numbers of the index. A missing label is empty.
     stores: Vec<(StoreId, Vec<String>)>,
 }
@@ -50,38 +52,48 @@ pub enum Survives {
 }
 
 /// For each level and then for the stores themselves, the number of each store's domain.
-pub(super) struct DomainNumbers(Vec<Vec<usize>>);
+pub(super) struct DomainNumbers {
+    levels: Vec<Vec<usize>>,
+    judged_level: usize,
+}
 
 impl Domains {
     pub(crate) fn of(cluster: &Cluster) -> Domains {
-        let value = |store: StoreId, key: &str| {
-            let labels = &cluster.stores.get(store)?.meta.labels;
-            labels.iter().find(|label| label.key.eq_ignore_ascii_case(key)).map(|label| label.value.clone())
+        // Stores that a label reserves, such as those of TiFlash, often have no location.
+        let ordinary =
+            cluster.stores.iter().filter(|it| it.state() == StoreState::Up && it.exclusive_label().is_none());
+        let ordinary = Vec::from_iter(ordinary.map(|store| (store.meta.id, &store.meta.labels[..])));
+        let configured = &cluster.config.location_labels;
+        let labels = LocationLabels::of(configured, &ordinary);
+
+        // The loss of a zone is judged alike, whether `location-labels` is empty, mistyped or out of order.
+        let levels = if configured.is_empty() || labels.ignores_zones {
+            labels.fitting.clone()
+        } else {
+            configured.clone()
         };
-        let ids = cluster.index.store_ids();
-        let mut levels = cluster.config.location_labels.clone();
-        let are_configured = !levels.is_empty();
-        if !are_configured {
-            let is_used = |key: &&str| ids.iter().any(|id| value(*id, key).is_some());
-            levels = USUAL_LEVELS.into_iter().filter(is_used).map(str::to_owned).collect();
-        }
-        let path =
-            |id: &StoreId| (*id, levels.iter().map(|key| value(*id, key).unwrap_or_default()).collect());
-        Domains { stores: ids.iter().map(path).collect(), levels, are_configured }
+        let judged_level = levels.iter().position(|key| labels.ignores_zones && key == ZONE).unwrap_or(0);
+        let path = |id: &StoreId| {
+            let own = cluster.stores.get(*id).map_or(&[][..], |store| &store.meta.labels);
+            (*id, levels.iter().map(|key| value(own, key).unwrap_or_default().to_owned()).collect())
+        };
+        Domains { stores: cluster.index.store_ids().iter().map(path).collect(), levels, judged_level, labels }
     }
 
     pub(super) fn numbers(&self) -> DomainNumbers {
         let of_level = |level: usize| {
             let mut known = BTreeMap::new();
             let number = |(_, path): &(StoreId, Vec<String>)| {
+                if path[level].is_empty() {
+                    return UNKNOWN;
+                }
                 let next = known.len();
                 *known.entry(path[..=level].join("\0").to_lowercase()).or_insert(next)
             };
             self.stores.iter().map(number).collect()
         };
-        DomainNumbers(
-            (0..self.levels.len()).map(of_level).chain([(0..self.stores.len()).collect()]).collect(),
-        )
+        let levels = (0..self.levels.len()).map(of_level).chain([(0..self.stores.len()).collect()]).collect();
+        DomainNumbers { levels, judged_level: self.judged_level }
     }
 
     /// The meaning of a result of [`DomainNumbers::widest_survived`].
@@ -96,7 +108,7 @@ impl Domains {
     /// The widest label, and the number of Regions that one such domain can cost their majority. `None` if
     /// there are none.
     pub(crate) fn fragile_regions(&self, reader: &RegionReader) -> Option<(String, u64)> {
-        let (label, numbers, mut count) = (self.levels.first()?, self.numbers(), 0);
+        let (label, numbers, mut count) = (self.levels.get(self.judged_level)?, self.numbers(), 0);
         reader.for_each_region(|region| {
             count += u64::from(numbers.is_fragile(numbers.widest_survived(&region)));
         });
@@ -106,11 +118,13 @@ impl Domains {
     /// True if these stores span enough zones for a majority to survive one, but the planner ignores zones.
     pub(super) fn ignores_zones(&self, stores: &BTreeSet<StoreId>) -> bool {
         let paths = self.stores.iter().filter(|(id, _)| stores.contains(id));
-        let zones =
-            || paths.map(|(_, path)| &path[0]).filter(|zone| !zone.is_empty()).collect::<BTreeSet<_>>();
-        !self.are_configured
-            && self.levels.first().is_some_and(|level| level == USUAL_LEVELS[0])
-            && zones().len() >= 3
+        let zones = || {
+            paths
+                .map(|(_, path)| &path[self.judged_level])
+                .filter(|zone| !zone.is_empty())
+                .collect::<BTreeSet<_>>()
+        };
+        self.labels.ignores_zones && zones().len() >= 3
     }
 
     /// Groups the `failed` stores by the widest domain in which all `expected` stores have failed.
@@ -191,15 +205,17 @@ impl DomainNumbers {
         let needs = Needs::of(peers.iter().copied());
         let survives = |numbers: &Vec<usize>| {
             let domain = |slot: &StoreSlot| numbers.get(usize::from(slot.0));
-            let outside = |lost| PeerSet::of(slots, |slot| domain(slot) != domain(lost));
+            let outside = |lost| {
+                PeerSet::of(slots, |slot| domain(slot) != domain(lost) && domain(slot) != Some(&UNKNOWN))
+            };
             slots.iter().all(|lost| needs.are_met(Purpose::Quorum, outside(lost)))
         };
-        self.0.iter().position(survives).unwrap_or(self.0.len())
+        self.levels.iter().position(survives).unwrap_or(self.levels.len())
     }
 
-    /// True for a level at which a Region survives the loss of a store, but not that of its widest domain.
+    /// True for a level at which a Region survives the loss of a store, but not that of a judged domain.
     pub fn is_fragile(&self, level: usize) -> bool {
-        (1..self.0.len()).contains(&level)
+        (self.judged_level + 1..self.levels.len()).contains(&level)
     }
 }
 

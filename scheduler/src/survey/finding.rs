@@ -1,9 +1,13 @@
 //! The result of a survey: one finding for each kind of problem and each cause.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::checks::FindingKind;
 use super::domains::{Outage, Survives};
+use super::location_labels::LocationLabels;
+use super::outlook::Outlook;
 use super::progress::ReportProgress;
 use crate::model::{RegionId, StoreId, StoreProblem, Time};
 use crate::placement::Shortage;
@@ -52,6 +56,8 @@ pub struct Finding {
     pub outage: Option<Outage>,
     /// The planner's reason.
     pub reason: Option<Refusal>,
+    /// What the planner will do about Regions that lack a replica because of a store.
+    pub outlook: Option<Outlook>,
     /// Number of Regions, stores or holes.
     pub count: u64,
     /// Total size of the Regions, counted as in the size of a store. None if the finding is not about Regions.
@@ -77,6 +83,7 @@ pub struct ClusterHealth {
     pub findings: Vec<Finding>,
     /// What the Regions would survive if all their replicas were healthy.
     pub survives: Survives,
+    pub labels: LocationLabels,
 }
 
 impl Finding {
@@ -89,11 +96,24 @@ impl Finding {
             also: Vec::new(),
             outage: None,
             reason: None,
+            outlook: None,
             count: 0,
             bytes: None,
             since: None,
             subjects: Vec::new(),
         }
+    }
+
+    /// The stores that have or cause the problem, ordered by ID.
+    #[must_use]
+    pub fn stores(&self) -> Vec<StoreId> {
+        let named = self
+            .subjects
+            .iter()
+            .filter_map(|it| if let FindingSubject::Store(store) = it { Some(*store) } else { None });
+        let failed = self.outage.iter().flat_map(|outage| &outage.stores).chain(&self.also).copied();
+        let all = named.chain(failed).chain(self.cause.and_then(RegionCause::store));
+        all.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// The placement rule that has too few stores. `None` if the cluster simply has fewer stores than

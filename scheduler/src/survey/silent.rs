@@ -6,13 +6,18 @@
 
 use super::classify::RegionProblem;
 use super::unhealthy_regions::UnhealthyRegions;
+use crate::cluster::Cluster;
 use crate::index::RegionBatch;
-use crate::model::{RegionId, Time};
+use crate::model::{PeerRole, RegionId, RegionView, StoreId, Time};
 use crate::placement::{Placement, StoreStatus};
+use crate::refusal::Refusal;
 
 /// A Region is reported when it has had no leader for this long, in ms. Hibernated replicas check their
 /// leader every 5 min (`peer-stale-state-check-interval`), and may miss its loss twice.
 pub const REGION_SILENT_MS: u64 = 15 * 60 * 1000;
+
+/// A busy Region has a new leader well within this time, in ms.
+const ELECTION_MS_MAX: u64 = 60_000;
 
 /// Before it is reported, the Region must also have been silent for this long while a majority of its stores
 /// was alive, in ms. After an outage, leaders report within a minute.
@@ -34,11 +39,39 @@ pub(super) struct Silent {
 /// leader.
 #[must_use]
 pub fn leaderless_ms(last_heartbeat: Time, leader: &StoreStatus, now: Time) -> Option<u64> {
-    leaderless(last_heartbeat, leader.leaders_lost_at(), now).then(|| now.ms_since(last_heartbeat))
+    let lost = leader.leader_lost_at(last_heartbeat)?;
+    (now.ms_since(lost) >= REGION_SILENT_MS).then(|| now.ms_since(last_heartbeat))
 }
 
-fn leaderless(last_heartbeat: Time, leaders_lost_at: Option<Time>, now: Time) -> bool {
-    leaders_lost_at.is_some_and(|lost| last_heartbeat <= lost && now.ms_since(lost) >= REGION_SILENT_MS)
+/// Commands go through a Region's leader. If that has been gone for longer than an election takes, an operator
+/// would only use up the store limits that other repairs need.
+pub(crate) fn check_leader(cluster: &Cluster, region: &RegionView, now: Time) -> Result<(), Refusal> {
+    let leader = cluster.store_status(region.leader.store, now);
+    let lost = leader.leader_lost_at(region.last_heartbeat).filter(|_| leader.health.problem().is_some());
+    match lost.is_some_and(|lost| now.ms_since(lost.max(cluster.began)) >= ELECTION_MS_MAX) {
+        true => Err(leader_lost(region, |store| Some(cluster.store_status(store, now)), now)),
+        false => Ok(()),
+    }
+}
+
+/// Says that no leader has reported the Region since its last one was lost.
+pub(super) fn leader_lost(
+    region: &RegionView,
+    status: impl Fn(StoreId) -> Option<StoreStatus>,
+    now: Time,
+) -> Refusal {
+    let (store, peers) = (region.leader.store, region.meta.peers.iter());
+    let others = peers.filter(|peer| peer.store != store && peer.role == PeerRole::Voter);
+    Refusal::LeaderLost {
+        region: region.meta.id,
+        store,
+        for_ms: status(store)
+            .and_then(|it| it.leader_lost_at(region.last_heartbeat))
+            .map_or(0, |lost| now.ms_since(lost)),
+        candidate: others
+            .map(|peer| peer.store)
+            .find(|other| status(*other).is_some_and(|it| it.health.problem().is_none())),
+    }
 }
 
 impl Silent {
@@ -63,8 +96,10 @@ impl Silent {
                 let problem = problems.at(region.position()).and_then(|(_, problem)| problem.worst);
                 problem != Some(RegionProblem::NoQuorum)
             };
-            let lost_at = region.leader_slot().and_then(|leader| placement.store(leader).leaders_lost_at());
-            if leaderless(last_heartbeat, lost_at, now) && has_majority() {
+            let silent_ms = region
+                .leader_slot()
+                .and_then(|leader| leaderless_ms(last_heartbeat, &placement.store(leader), now));
+            if silent_ms.is_some() && has_majority() {
                 silent.regions.push(region.id());
                 silent.kib += u64::from(kib);
                 silent.since = silent.since.min(last_heartbeat);

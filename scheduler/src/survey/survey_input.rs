@@ -15,6 +15,8 @@ pub struct SurveyStore {
     pub status: StoreStatus,
     /// True when the store has sent a heartbeat since the planner started.
     pub has_reported: bool,
+    /// When the planner starts to replace its replicas if it stays silent. `None` while a hold keeps them.
+    pub replaced_from: Option<Time>,
     /// Number of replicas that the store reports.
     pub reported_replicas: u64,
     /// Number of the store's replicas in the index.
@@ -105,6 +107,8 @@ pub struct SurveyInput {
     pub drains: Vec<Drain>,
     /// Repairs that cannot continue, one entry per kind of refusal.
     pub repairs: Vec<RepairStop>,
+    /// Some silent stores whose replicas no other store could take, with the reason.
+    pub without_targets: Vec<(StoreId, Refusal)>,
     /// Number of Regions that need a repair, apart from those on stores that are being removed.
     pub repairs_left: u64,
     /// Why one of them has no operator.

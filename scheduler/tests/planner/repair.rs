@@ -287,7 +287,7 @@ fn a_surplus_voter_stays_while_another_voter_is_unhealthy() {
     cluster.run(10_000);
     let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
     assert!(why.ended[0].1.contains("had to wait for 1 m"), "{why:?}");
-    assert!(why.ended[0].1.contains("has 2 other healthy voters, 3 are needed"), "{why:?}");
+    assert!(why.ended[0].1.contains("other healthy voters: 2 instead of 3"), "{why:?}");
     // The dead one is removed instead.
     cluster.run_until(10_000, "three voters", |c| c.region(1).meta.peers.len() == 3);
     assert_eq!(cluster.region(1).meta.peer_on(StoreId(other)), None);

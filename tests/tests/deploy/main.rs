@@ -29,7 +29,7 @@ fn toml_files_are_read_without_a_remark() -> Result<()> {
             "/pd-server",
             &[format!("--config={}", deploy(&format!("config/pd-{n}.toml")).display())],
         )?;
-        ensure!(said.contains("known, without effect: none"), "pd-{n}.toml: {said}");
+        ensure!(said.trim_end().ends_with("the configuration is good"), "pd-{n}.toml: {said}");
     }
     check_line("/store", &[format!("--config={}", deploy("config/store.toml").display())])?;
     Ok(())

@@ -164,7 +164,7 @@ fn damaged_files_are_refused(cluster: &mut Cluster, saved: &Path, data: &Path) -
     changed[whole.len() / 2] ^= 1;
     let damaged = cluster.directory().join("damaged");
     let words = |word| ["snapshot", word, damaged.to_str().unwrap_or_default()].map(str::to_owned);
-    for (bytes, why) in [(&whole[..whole.len() / 2], "it was cut"), (&changed[..], "it is damaged")] {
+    for (bytes, why) in [(&whole[..whole.len() / 2], "it is incomplete"), (&changed[..], "it is damaged")] {
         std::fs::write(&damaged, bytes)?;
         let mut restore = words("restore").to_vec();
         restore.extend(["--data-dir".into(), data.display().to_string()]);

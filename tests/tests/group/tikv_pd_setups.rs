@@ -149,7 +149,8 @@ async fn an_old_template_from_a_windows_editor_starts_a_member() -> Result<()> {
     pd.start().await?;
     let log =
         std::fs::read_to_string(pd.directory.path().join("logs/pd.log")).context("the directory is made")?;
-    let reported: Vec<&str> = log.lines().filter(|line| line.contains("known, without effect")).collect();
+    let reported: Vec<&str> =
+        log.lines().filter(|line| line.contains("these settings have no effect")).collect();
     let settings = ["lease = 3", "namespace-classifier = ", "log.file.log-rotate = true"];
     ensure!(
         reported.len() == 1 && settings.iter().all(|setting| reported[0].contains(setting)),

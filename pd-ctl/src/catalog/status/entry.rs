@@ -55,7 +55,7 @@ fn steps(checks: &[&Check], most: usize) -> Vec<Step> {
             if (is_remedy || is_preview) && !kept.contains(step) {
                 kept.push(step.clone());
             }
-            if !all.contains(step) {
+            if !all.iter().any(|it: &Step| it.action == step.action) {
                 all.push(step.clone());
             }
         }

@@ -57,6 +57,8 @@ pub enum StoreChange {
         store: metapb::Store,
         /// With `strictly-match-label`, the labels that the store must have. It may have no others.
         strict: Option<Vec<String>>,
+        /// A store that has left its address.
+        moved: Option<u64>,
         by: Requester,
     },
     Remove {
@@ -310,22 +312,37 @@ impl StoreChanges {
 impl Cluster {
     /// Registers a store. Returns once the record is durable.
     pub async fn put_store(&self, store: metapb::Store, author: Author) -> Result<(), CallError> {
+        let mut result = self.register(&store, None, author.clone()).await;
+        // Stores that have swapped their addresses would otherwise lock each other out.
+        if let Err(CallError::Store(StoreRefusal::Duplicate { id, is_new: false, .. })) = result
+            && self.has_moved(id)
+        {
+            result = self.register(&store, Some(id), author).await;
+        }
+        match &result {
+            Ok(()) => self.note_registration(&store, None),
+            Err(CallError::Store(refusal)) => self.note_registration(&store, Some(refusal)),
+            Err(_) => {}
+        }
+        result?;
+
+        self.reach().announced(&store);
+        self.notify(self.reach().report([store.id].into())).await;
+        Ok(())
+    }
+
+    async fn register(
+        &self,
+        store: &metapb::Store,
+        moved: Option<u64>,
+        author: Author,
+    ) -> Result<(), CallError> {
         let has_rules = self.replicated_config.now().replication.enable_placement_rules.0;
         if !has_rules && labels::is_tiflash(&store.labels) {
             return Err(StoreRefusal::RulesDisabled(store.id).into());
         }
-
-        let strict = self.strict_labels();
-        let announced = store.clone();
-        let result = self.submit_change(author, |by| StoreChange::Put { store, strict, by }).await;
-        if let Err(CallError::Store(StoreRefusal::Duplicate { id, .. })) = &result {
-            self.note_rejected_replacement(*id);
-        }
-        result?;
-
-        self.reach().announced(&announced);
-        self.notify(self.reach().report([announced.id].into())).await;
-        Ok(())
+        let (store, strict) = (store.clone(), self.strict_labels());
+        self.submit_change(author, |by| StoreChange::Put { store, strict, moved, by }).await
     }
 
     /// Starts the removal of a store: its replicas move to other stores, then it becomes a tombstone. Returns
@@ -402,8 +419,8 @@ fn decide(
 ) -> (Result<Option<RecordChange>, StoreRefusal>, Option<Requester>) {
     let record = |meta: Option<metapb::Store>| meta.map(RecordChange::Record);
     match store_change {
-        StoreChange::Put { store, strict, by } => {
-            (records.put(&store, strict.as_deref()).map(Some).map(record), Some(by))
+        StoreChange::Put { store, strict, moved, by } => {
+            (records.register(&store, strict.as_deref(), moved).map(Some).map(record), Some(by))
         }
         StoreChange::Remove { id, destroyed, by } => {
             (records.remove(id, destroyed, too_few_without(id)).map(record), Some(by))

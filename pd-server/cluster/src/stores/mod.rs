@@ -13,7 +13,7 @@ pub(crate) mod node_states;
 pub(crate) mod published;
 pub(crate) mod reachability;
 pub(crate) mod refusal;
-mod replacements;
+pub(crate) mod rejections;
 pub(crate) mod scores;
 pub(crate) mod selector;
 pub(crate) mod stop_check;
@@ -139,13 +139,14 @@ impl StoreRecords {
     }
 
     /// Checks the registration of a store, and returns the record to write. With `strict`, the store must
-    /// have exactly these location labels.
-    pub fn put(
+    /// have exactly these location labels. It may take the address of the store `moved`.
+    pub fn register(
         &self,
         asked: &metapb::Store,
         strict: Option<&[String]>,
+        moved: Option<u64>,
     ) -> Result<metapb::Store, StoreRefusal> {
-        let record = self.registered(asked)?;
+        let record = self.registered(asked, moved)?;
         if let Some(wanted) = strict {
             labels::check_strict(&record.labels, wanted)?;
         }
@@ -156,7 +157,7 @@ impl StoreRecords {
         Ok(record)
     }
 
-    fn registered(&self, asked: &metapb::Store) -> Result<metapb::Store, StoreRefusal> {
+    fn registered(&self, asked: &metapb::Store, moved: Option<u64>) -> Result<metapb::Store, StoreRefusal> {
         let known = self.table.get(&asked.id);
         if known.is_some_and(|known| known.meta.node_state() == NodeState::Removed) {
             return Err(StoreRefusal::Tombstone(asked.id));
@@ -170,7 +171,7 @@ impl StoreRecords {
         if !version::compatible(&self.cluster_version, &version) {
             return Err(StoreRefusal::Incompatible { cluster: self.cluster_version.clone(), store: version });
         }
-        self.refuse_duplicate(asked)?;
+        self.refuse_duplicate(asked, moved)?;
         let Some(known) = known else {
             labels::check_given(asked.id, &asked.labels)?;
             let mut fresh = asked.clone();
@@ -404,10 +405,11 @@ impl StoreRecords {
             .filter(|r| matches!(r.meta.node_state(), NodeState::Preparing | NodeState::Serving))
     }
 
-    fn refuse_duplicate(&self, asked: &metapb::Store) -> Result<(), StoreRefusal> {
+    fn refuse_duplicate(&self, asked: &metapb::Store, moved: Option<u64>) -> Result<(), StoreRefusal> {
         for record in self.table.values() {
             let holder = &record.meta;
             if holder.id == asked.id
+                || Some(holder.id) == moved
                 || holder.node_state() == NodeState::Removed
                 || holder.physically_destroyed
             {
@@ -419,6 +421,7 @@ impl StoreRecords {
                 asked: text::StoreText(asked).to_string(),
                 holder: text::StoreText(holder).to_string(),
                 id: holder.id,
+                is_new: !self.table.contains_key(&asked.id),
             });
         }
         Ok(())

@@ -25,9 +25,8 @@ pub enum StoreRefusal {
     #[error("version should compatible with version  {cluster}, got {store}")]
     Incompatible { cluster: Version, store: Version },
     #[error(
-        "duplicated store {kind}: {asked}, already registered by {holder}; if the data of store {id} is lost for \
-         good, for example with its disk, run `pd-ctl store delete {id} --lost` and start this store again; \
-         otherwise give this store an address of its own"
+        "duplicated store {kind}: {asked}, already registered by {holder}; {}",
+        duplicate_advice(*id, *is_new)
     )]
     Duplicate {
         /// `address` or `peer address`.
@@ -36,6 +35,8 @@ pub enum StoreRefusal {
         /// The record of the store that has the address.
         holder: String,
         id: u64,
+        /// False if PD knows the store that asks.
+        is_new: bool,
     },
     #[error(
         "placement rules is disabled, so TiFlash store {0} could get no replicas; run \
@@ -78,7 +79,7 @@ pub enum StoreRefusal {
     /// The removal would leave fewer stores than a placement rule has voters.
     #[error(
         "[PD:cluster:ErrStoresNotEnough]can not remove store {id} since the number of up stores would be {} while \
-         need {}; placement rule {} asks for that many voters, so start another store{} first, or, only if the data of \
+         need {}; placement rule {} asks for that many voters, so start a stopped or new store{} first, or, only if the data of \
          store {id} is lost for good, run `pd-ctl store delete {id} --lost`",
         shortage.stores,
         shortage.needed,
@@ -90,6 +91,19 @@ pub enum StoreRefusal {
         id: u64,
         shortage: Box<Shortage>,
     },
+}
+
+fn duplicate_advice(holder: u64, is_new: bool) -> String {
+    if is_new {
+        format!(
+            "if the data of store {holder} is lost for good, for example with its disk, run `pd-ctl store delete \
+             {holder} --lost` and start this store again; otherwise give this store an address of its own"
+        )
+    } else {
+        format!(
+            "if store {holder} has moved too, start it and then this store again; otherwise give this store an address of its own"
+        )
+    }
 }
 
 fn with_labels(shortage: &Shortage) -> String {

@@ -98,7 +98,7 @@ fn a_store_goes_from_preparing_to_removed_and_does_not_come_back() {
     let shortage =
         Shortage { rule, stores: 2, needed: 3, labels: Some("disk=ssd".to_owned()), ..Shortage::default() };
     let refused = records.remove(1, false, Some(shortage)).unwrap_err().to_string();
-    let named = "would be 2 while need 3; placement rule t/ssd asks for that many voters, so start another store with disk=ssd";
+    let named = "would be 2 while need 3; placement rule t/ssd asks for that many voters, so start a stopped or new store with disk=ssd";
     assert!(refused.contains(named), "{refused}");
     assert!(records.set_tombstone(1).is_none());
     let serving = records.serve(1).unwrap();
@@ -282,4 +282,14 @@ fn a_new_leader_omits_a_stored_heartbeat_that_may_be_outdated() {
     assert_eq!(shown_s(&records, 30, 1_270), 1_000, "the store has missed its heartbeats to this leader");
     records.heartbeat(1_271 * SECOND_NS, StoreStats { store_id: 1, ..Default::default() }).unwrap();
     assert_eq!(shown_s(&records, 2, 1_272), 1_271);
+}
+
+impl StoreRecords {
+    pub(crate) fn put(
+        &self,
+        asked: &proto::metapb::Store,
+        strict: Option<&[String]>,
+    ) -> Result<proto::metapb::Store, StoreRefusal> {
+        self.register(asked, strict, None)
+    }
 }

@@ -15,7 +15,7 @@ use super::parts::MemberPart;
 use super::steps;
 
 /// The headline while stores are silent and PD rejects their calls.
-pub const REJECTS_STORES: &str = "PD rejects stores whose certificate lacks a role";
+pub(super) const REJECTS_STORES: &str = "PD rejects stores whose certificate lacks a role";
 /// Most calls, hosts or certificates that one list names.
 const NAMED_MAX: usize = 3;
 /// A store that runs repeats its calls within this time.
@@ -96,6 +96,20 @@ fn rejected(member: &MemberPart, found: &[Check]) -> Option<Check> {
         Some(severity) => Check { severity, headline: REJECTS_STORES.to_owned(), ..check },
         None => check,
     })
+}
+
+/// While PD rejects the calls of stores, nobody should give silent ones up.
+pub fn explain_silence(member: &MemberPart, found: &mut [Check]) {
+    for check in
+        found.iter_mut().filter(|it| !member.rejected_store_hosts.is_empty() && is_of_silent_stores(it))
+    {
+        check.steps.retain(|step| step.only_if.is_none());
+        // Only a check about all stores names none.
+        if check.stores.is_empty() {
+            REJECTS_STORES.clone_into(&mut check.headline);
+            check.steps.retain(|step| step.purpose.is_some());
+        }
+    }
 }
 
 fn is_of_silent_stores(check: &Check) -> bool {

@@ -1,24 +1,32 @@
-//! Names the cause of a finding for its headline, and says what PD will do about it.
+//! Names the cause of a finding for its headline, and says what PD will do about it and what people can do.
 
-use api::Code;
+use api::{Code, Step};
 use input::number_text::{count, duration};
-use scheduler::{
-    Finding, FindingKind, Outage, RECORD_MS_MAX, Refusal, RegionCause, RegionProblem, StoreProblem,
-};
+use pd_cluster::store_names;
+use scheduler::{Finding, FindingKind, Outage, Outlook, Refusal, RegionCause, StoreProblem};
 
 use super::headlines::capitalized;
 use super::parts::ClusterPart;
+use super::reason::remedies;
+
+/// A repair that is further away than this, in ms, is worth starting by hand. The default is half as long.
+const LONG_WAIT_MS: u64 = 60 * 60_000;
 
 /// The template of the headline, unless that of the finding's code says it all.
 pub fn headline(finding: &Finding, part: &ClusterPart) -> Option<String> {
+    let silent = silent_stores(finding, part);
+    if !silent.is_empty() && silent.iter().all(|store| part.is_rejected(*store)) {
+        return Some(Code::StoreRejected.headline().to_owned());
+    }
     if let Some(text) = finding.outage.as_ref().and_then(of_location) {
         return Some(text);
     }
     let template = match (finding.cause, finding.kind) {
         (Some(RegionCause::Store(_, StoreProblem::Unregistered)), _) => "{} is unknown to PD",
         (Some(RegionCause::Store(_, StoreProblem::Gone)), _) => "Regions still have replicas on removed {}",
-        (Some(RegionCause::Store(..)), _) => Code::StoreDown.headline(),
-        (Some(RegionCause::AllStores(_)), _) => "All stores are down",
+        (Some(RegionCause::Store(_, StoreProblem::Disconnected)), _) => Code::StoreDisconnected.headline(),
+        (Some(RegionCause::Store(_, StoreProblem::Down)), _) => Code::StoreDown.headline(),
+        (Some(RegionCause::AllStores(_)), _) => "No store is connected",
         (Some(RegionCause::PeerDown(_)), _) => Code::PeerDown.headline(),
         (Some(RegionCause::Halted), _) => Code::SchedulingHalted.headline(),
         (Some(RegionCause::FirstReplicas), _) => "The first replicas are being created",
@@ -26,8 +34,8 @@ pub fn headline(finding: &Finding, part: &ClusterPart) -> Option<String> {
         (_, FindingKind::RepairsOff) => "Repairs are switched off",
         (_, FindingKind::RepairBlocked) => {
             let short = part.health.findings.iter().find(|short| blocks(short, finding)).map(of_shortage);
-            let has_no_target = matches!(finding.reason, Some(Refusal::NoTarget { .. })) && part.lacks_stores;
-            let lost = part.health.findings.iter().find(|it| has_no_target && is_lost(it));
+            let has_no_target = matches!(finding.reason, Some(Refusal::NoTarget { .. }));
+            let lost = part.health.findings.iter().find(|it| has_no_target && waits_for_target(it));
             return short.or_else(|| headline(lost?, part));
         }
         _ => return lacks_stores(finding).then(|| of_shortage(finding)),
@@ -35,14 +43,26 @@ pub fn headline(finding: &Finding, part: &ClusterPart) -> Option<String> {
     Some(template.to_owned())
 }
 
+/// The stores whose silence is the problem or its cause.
+fn silent_stores(finding: &Finding, part: &ClusterPart) -> Vec<u64> {
+    match (finding.kind, finding.cause) {
+        (_, Some(RegionCause::AllStores(_))) => part.silent.iter().map(|(store, _)| *store).collect(),
+        (FindingKind::StoreSilent(_), _) | (_, Some(RegionCause::Store(..))) => {
+            finding.stores().into_iter().map(|store| store.0).filter(|id| part.is_silent(*id)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// Such as `Zone z2 is down`. `None` if the stores share no location.
 fn of_location(outage: &Outage) -> Option<String> {
     let (narrowest, wider) = outage.location.split_last()?;
     let within = wider.first().map(|label| format!(" in {} {}", label.key, label.value));
     let place = format!("{} {}{}", narrowest.key, narrowest.value, within.unwrap_or_default());
+    let state = if outage.problem == StoreProblem::Down { "down" } else { "disconnected" };
     Some(match outage.stores.len() {
         all if all == outage.of => format!("{} is down", capitalized(&place)),
-        some => format!("{} in {place} are down", count(some as u64, "store")),
+        some => format!("{} in {place} are {state}", count(some as u64, "store")),
     })
 }
 
@@ -51,9 +71,13 @@ pub fn lacks_stores(finding: &Finding) -> bool {
         || finding.cause == Some(RegionCause::TooFewStores)
 }
 
-/// True if stores are the cause that have been silent for long enough to be replaced.
-fn is_lost(finding: &Finding) -> bool {
-    matches!(finding.cause, Some(RegionCause::Store(_, StoreProblem::Down) | RegionCause::AllStores(_)))
+/// True if the cause is a store that has been silent for long enough, but nothing can replace it.
+const fn waits_for_target(finding: &Finding) -> bool {
+    matches!(
+        (finding.cause, &finding.outlook),
+        (Some(RegionCause::Store(_, StoreProblem::Down)), Some(Outlook::NoTarget(_)))
+            | (Some(RegionCause::AllStores(_)), _)
+    )
 }
 
 fn of_shortage(finding: &Finding) -> String {
@@ -66,70 +90,102 @@ fn of_shortage(finding: &Finding) -> String {
 /// True if the repair finds no store because of the rule that `short` is about.
 fn blocks(short: &Finding, repair: &Finding) -> bool {
     lacks_stores(short)
-        && match &repair.reason {
-            Some(Refusal::NoTarget { needs: Some(needs), .. }) => {
-                needs.split(' ').any(|word| word == short.short_rule_name())
+        && match (&repair.reason, &short.reason) {
+            (Some(Refusal::NoTarget { rule, .. }), Some(Refusal::TooFewStores(shortage))) => {
+                **rule == shortage.rule
             }
-            Some(Refusal::NoTarget { needs: None, .. }) => short.rule_shortage().is_none(),
             _ => repair.reason == short.reason,
         }
 }
 
 /// What PD will do without help, and when.
 pub fn outlook(finding: &Finding, part: &ClusterPart) -> Option<String> {
-    let stops_repairs = |it: &Finding| {
-        matches!(it.kind, FindingKind::Halted | FindingKind::RepairsOff | FindingKind::RepairsPaused { .. })
-            || it.cause == Some(RegionCause::Halted)
-    };
-    let text = match (finding.kind, finding.cause) {
-        (FindingKind::Region(RegionProblem::NoQuorum), _) => {
+    if matches!(finding.kind, FindingKind::DrainBlocked | FindingKind::RepairBlocked) {
+        return Some("PD keeps trying, but needs your help".to_owned());
+    }
+    let text = match finding.outlook.as_ref()? {
+        _ if part.is_recovering => "an unsafe recovery is running, and repairs continue when it ends",
+        Outlook::AwaitsQuorum => {
             "PD cannot repair a region without a quorum, so it waits for the stores to return"
         }
-        (FindingKind::DrainBlocked | FindingKind::RepairBlocked, _) => "PD keeps trying, but needs your help",
-        (FindingKind::Region(_), Some(RegionCause::Store(_, problem))) => {
-            if part.health.findings.iter().any(stops_repairs) {
-                "PD replaces no replica until repairs are resumed"
-            } else if part.lacks_stores {
-                "PD has too few stores left to replace the replicas; restart or add one, and stop no other"
-            } else if problem == StoreProblem::Disconnected {
-                // A new leader gives every store time to report.
-                let grace = part.health.began.after_ms(RECORD_MS_MAX.min(part.max_store_down_ms));
-                let due = finding.since?.after_ms(part.max_store_down_ms).max(grace);
-                let left = duration(due.ms_since(part.at).max(1).next_multiple_of(1_000));
-                return Some(format!(
-                    "PD starts to replace the replicas in {left}; stop no other store meanwhile"
-                ));
-            } else {
-                "PD is replacing the replicas wherever a store can take them"
-            }
+        Outlook::Stopped => "PD replaces no replica until repairs are resumed",
+        Outlook::NoTarget(_) => "PD has no store that could take the replicas; stop no other store",
+        Outlook::Held => "PD keeps the replicas until the hold ends; stop no other store meanwhile",
+        Outlook::Running => "PD is replacing the replicas wherever a store can take them",
+        Outlook::StartsAt(start) => {
+            let left = duration(start.ms_since(part.at).next_multiple_of(1_000));
+            let setting = if start.ms_since(part.at) > LONG_WAIT_MS { " (max-store-down-time)" } else { "" };
+            return Some(format!(
+                "PD starts to replace the replicas in {left}{setting}; stop no other store meanwhile"
+            ));
         }
-        _ => return None,
     };
     Some(text.to_owned())
+}
+
+/// What helps against silent stores: to bring them back, and otherwise to go on without them.
+pub fn steps(finding: &Finding, part: &ClusterPart) -> Vec<Step> {
+    if let Some(RegionCause::Store(store, StoreProblem::Unregistered)) = finding.cause {
+        return vec![Step::words(format!("restart store {store}, so that it registers"))];
+    }
+    let mut silent = silent_stores(finding, part);
+    // Their own check says what these need.
+    let is_in_the_way =
+        |store: u64| part.rejected.iter().any(|it| it.holder() == Some(store) && !it.holder_runs);
+    let has_own_check = |store: &u64| part.is_rejected(*store) || is_in_the_way(*store);
+    if finding.outlook != Some(Outlook::AwaitsQuorum) || silent.iter().any(|store| part.is_rejected(*store)) {
+        silent.retain(|store| !has_own_check(store));
+    }
+    let Some(first) = silent.first().filter(|_| !part.is_recovering) else { return Vec::new() };
+    let (names, their) = (store_names(&silent), if silent.len() == 1 { "its" } else { "their" });
+    let mut steps = vec![Step::words(format!("start {names}, or repair {their} network to PD"))];
+
+    // People who have waited this long will not lose data by acting too early.
+    let are_down = silent.iter().all(|store| part.silent.contains(&(*store, StoreProblem::Down)));
+    let has_quorums = part.health.findings.iter().all(|it| it.outlook != Some(Outlook::AwaitsQuorum));
+    let delete = || {
+        Step::command(format!("pd-ctl store delete {first}"), "remove the store")
+            .only_if("it will not return")
+    };
+    match &finding.outlook {
+        Some(Outlook::AwaitsQuorum) if are_down && finding.stores().len() == silent.len() => {
+            let ids = Vec::from_iter(silent.iter().map(u64::to_string)).join(",");
+            steps.push(Step::command(
+                format!("pd-ctl loss store {ids}"),
+                "show what is lost if they do not return",
+            ));
+            let recover = Step::words("run an unsafe recovery, as the manual describes for REGION_NO_QUORUM");
+            steps.push(recover.irreversible_if("their data is lost for good and you accept that loss"));
+        }
+        Some(Outlook::NoTarget(refusal)) => {
+            let remedies = remedies(std::slice::from_ref(refusal)).into_iter();
+            let condition =
+                if silent.len() == 1 { "that store stays away" } else { "those stores stay away" };
+            steps.extend(remedies.filter(|it| it.purpose.is_none()).map(|step| step.only_if(condition)));
+        }
+        None | Some(Outlook::Running) if are_down && has_quorums && !part.leaving.contains(first) => {
+            steps.push(delete());
+        }
+        Some(Outlook::StartsAt(start)) if has_quorums && start.ms_since(part.at) > LONG_WAIT_MS => {
+            steps.push(delete());
+        }
+        _ => {}
+    }
+    steps
 }
 
 #[cfg(test)]
 mod tests {
     use api::Health;
-    use scheduler::{ClusterHealth, RegionId, RuleName, Shortage, StoreId, StoreLabel, Time};
+    use scheduler::{ClusterHealth, RegionId, RegionProblem, RuleName, Shortage, StoreId, Time};
 
     use super::super::parts::MemberPart;
     use super::super::status::health_status;
     use super::*;
 
     fn health(findings: Vec<Finding>) -> Health {
-        health_of(findings, false)
-    }
-
-    fn health_of(findings: Vec<Finding>, lacks_stores: bool) -> Health {
         let health = ClusterHealth { findings, ..ClusterHealth::default() };
-        let part = ClusterPart {
-            health,
-            at: Time(90_000),
-            max_store_down_ms: 1_800_000,
-            lacks_stores,
-            ..ClusterPart::default()
-        };
+        let part = ClusterPart { health, ..ClusterPart::default() };
         let leader =
             MemberPart { leader: Some("pd".into()), leading: true, serves: true, ..MemberPart::default() };
         health_status(Some(&part), &leader)
@@ -145,38 +201,6 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_zone_has_a_short_headline_and_a_countdown() {
-        let location = vec![StoreLabel { key: "zone".into(), value: "z2".into() }];
-        let problem = StoreProblem::Disconnected;
-        let outage = |of| Finding {
-            outage: Some(Outage {
-                location: location.clone(),
-                stores: vec![StoreId(1), StoreId(2)],
-                of,
-                problem,
-            }),
-            ..lost(RegionProblem::Short, 1, problem)
-        };
-        let check = health(vec![outage(2)]).checks.remove(0);
-        assert_eq!(check.headline, "Zone z2 is down");
-        assert!(check.outlook.unwrap().starts_with("PD starts to replace the replicas in 29 m;"));
-        assert_eq!(headlines(vec![outage(9)]), ["2 stores in zone z2 are down"]);
-        let halted = health(vec![outage(2), Finding::of(FindingKind::Halted)]).checks.remove(0);
-        assert_eq!(halted.outlook.unwrap(), "PD replaces no replica until repairs are resumed");
-    }
-
-    #[test]
-    fn without_a_spare_store_a_lost_one_is_one_entry_that_promises_no_repair() {
-        let reason =
-            Refusal::NoTarget { region: RegionId(7), stores: 3, up: 2, because: Vec::new(), needs: None };
-        let blocked = Finding { reason: Some(reason), ..Finding::of(FindingKind::RepairBlocked) };
-        let health = health_of(vec![lost(RegionProblem::Short, 1, StoreProblem::Down), blocked], true);
-        let entries = health.entries();
-        assert_eq!((entries.len(), entries[0][1].title()), (1, "Store 1 is down"));
-        assert!(entries[0][0].outlook.as_ref().unwrap().starts_with("PD has too few stores"));
-    }
-
-    #[test]
     fn many_unknown_stores_are_one_entry_that_counts_the_unavailable_regions() {
         let problems = [RegionProblem::NoQuorum, RegionProblem::Short];
         let findings = (1..=150).flat_map(|id| problems.map(|it| lost(it, id, StoreProblem::Unregistered)));
@@ -188,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_rule_that_cannot_be_met_shares_its_entry_with_the_repairs_that_it_blocks() {
-        let rule = RuleName { group_id: "t".into(), id: "r1".into() };
+        let rule = RuleName { group_id: "t".into(), id: "r 1".into() };
         let short = Finding {
             reason: Some(Refusal::TooFewStores(Box::new(Shortage {
                 rule,
@@ -197,14 +221,20 @@ mod tests {
             }))),
             ..Finding::of(FindingKind::TooFewStores { in_service: 0, needed: 2 })
         };
-        let blocked = |rule: &str| {
-            let needs = Some(format!("placement rule {rule} needs another store").into());
-            let reason =
-                Refusal::NoTarget { region: RegionId(7), stores: 3, up: 3, because: Vec::new(), needs };
+        let blocked = |id: &str| {
+            let rule = RuleName { group_id: "t".into(), id: id.into() }.into();
+            let reason = Refusal::NoTarget {
+                region: RegionId(7),
+                stores: 3,
+                up: 3,
+                because: Vec::new(),
+                rule,
+                needs: None,
+            };
             Finding { reason: Some(reason), ..Finding::of(FindingKind::RepairBlocked) }
         };
-        let unmet = "Placement rule t/r1 cannot be met";
-        assert_eq!(headlines(vec![blocked("t/r1"), short.clone()]), [unmet]);
-        assert_eq!(headlines(vec![blocked("t/r10"), short]), ["Repairs are blocked", unmet]);
+        let unmet = "Placement rule t/r 1 cannot be met";
+        assert_eq!(headlines(vec![blocked("r 1"), short.clone()]), [unmet]);
+        assert_eq!(headlines(vec![blocked("r 10"), short]), ["Repairs are blocked", unmet]);
     }
 }

@@ -74,6 +74,7 @@ pub fn describe(finding: &Finding) -> Description {
         }
         FindingKind::Full { used_per_mille } => {
             own.push(steps::show_stores());
+            own.push(steps::make_room());
             let used = percent(used_per_mille);
             let reserve = "TiKV reserves 5 % and at least 5 GiB";
             (
@@ -87,6 +88,11 @@ pub fn describe(finding: &Finding) -> Description {
         }
 
         FindingKind::DrainBlocked => {
+            let cancel =
+                |store| Step::command(format!("pd-ctl store cancel-delete {store}"), "end the drain");
+            own.extend(
+                finding.stores().first().map(|store| cancel(store).only_if("you want to keep the store")),
+            );
             let left = count(finding.count, "replica");
             let size = finding.bytes.map_or(String::new(), |size| format!(" ({})", bytes(size)));
             (Code::DrainBlocked, format!("the drain of {stores} is stuck with {left}{size} left{reason}"))
@@ -101,7 +107,7 @@ pub fn describe(finding: &Finding) -> Description {
                 own.extend((in_service > 0).then(|| steps::preview("max-replicas", in_service)));
                 let stores = count(in_service, "store");
                 format!(
-                    "the placement rule requires {needed} replicas, but the cluster has {stores} in service"
+                    "the placement rule requires {needed} replicas (max-replicas), but the cluster has {stores} in service"
                 )
             };
             (Code::RuleUnsatisfiable, summary)
@@ -133,8 +139,12 @@ pub fn describe(finding: &Finding) -> Description {
             format!("evict-leader-scheduler has kept all leaders off {stores} for over an hour"),
         ),
         FindingKind::LowSpace { used_per_mille, limit_per_mille } => {
-            let usage =
-                format!("is {} full, and the limit is {}", percent(used_per_mille), percent(limit_per_mille));
+            let usage = format!(
+                "is {} full, and low-space-ratio allows {}",
+                percent(used_per_mille),
+                percent(limit_per_mille)
+            );
+            own.push(steps::make_room());
             (Code::StoreLowSpace, format!("{stores} {is} too full for new replicas: {disk} {usage}"))
         }
         FindingKind::Slow => match &finding.reason {
@@ -151,8 +161,7 @@ pub fn describe(finding: &Finding) -> Description {
             format!("{regions} {has} several replicas in one zone, although another zone has room{reason}"),
         ),
         FindingKind::ZonesIgnored => {
-            own.extend(steps::previewed_change("location-labels", "zone"));
-            let ignored = "because location-labels is empty and PD therefore ignores the zones of the stores";
+            let ignored = "because location-labels does not keep the zones apart";
             (Code::ZonesIgnored, format!("{regions} would lose quorum if one zone failed, {ignored}"))
         }
     };

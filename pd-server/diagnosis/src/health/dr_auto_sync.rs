@@ -83,7 +83,7 @@ fn lag(status: &DrStatus) -> Option<(String, Step)> {
     Some(match status.state {
         DrState::Sync if status.has_one_name => (
             "primary and dr name the same data centre; to finish a swap, set the other one too".to_owned(),
-            Step::command("pd-ctl config show replication-mode", "show these settings"),
+            Step::command("pd-ctl -o table config show replication-mode", "show these settings"),
         ),
         DrState::Sync if status.is_partial => (
             "writes need both data centres again, but not all regions have confirmed that yet".to_owned(),

@@ -9,7 +9,7 @@ use super::constructors::{SUBJECTS_MAX, bare};
 use super::describe::{Description, describe};
 use super::parts::ClusterPart;
 use super::reason::{during_recovery, remedies};
-use super::steps;
+use super::{labels, steps};
 
 /// PD does not know whether a user or a restore has halted scheduling, so it always gives this advice.
 const BEFORE_RESUMING: &str =
@@ -23,7 +23,7 @@ pub fn checks(part: &ClusterPart) -> impl Iterator<Item = Check> + '_ {
 
 fn check(finding: &Finding, part: &ClusterPart) -> Check {
     let Description { code, summary, steps } = describe(finding);
-    let steps = all_steps(finding, steps);
+    let steps = all_steps(finding, steps, part);
     let (summary, steps) = match part.is_recovering {
         true if finding.kind == FindingKind::Halted => {
             (HALTED_BY_RECOVERY.to_owned(), during_recovery(steps))
@@ -43,7 +43,7 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
         bytes: finding.bytes,
         since_ms,
         since_latest_ms: latest_start(finding, part),
-        stores: stores(finding),
+        stores: finding.stores().iter().map(|store| store.0).collect(),
         location: finding.outage.as_ref().and_then(Outage::selector),
         oldest_ms: since_ms.map(|since| part.wall_ms_at.saturating_sub(since)),
         cause: cause(finding),
@@ -60,16 +60,6 @@ fn latest_start(finding: &Finding, part: &ClusterPart) -> Option<u64> {
     let is_of_stores = matches!(finding.kind, FindingKind::Region(_) | FindingKind::StoreSilent(_));
     let since = finding.since.filter(|since| is_of_stores && *since < part.health.began)?;
     Some(part.wall_ms(since.after_ms(RECORD_MS_MAX).min(part.health.began)))
-}
-
-fn stores(finding: &Finding) -> Vec<u64> {
-    let named = finding
-        .subjects
-        .iter()
-        .filter_map(|it| if let FindingSubject::Store(store) = it { Some(*store) } else { None });
-    let failed = finding.outage.iter().flat_map(|outage| &outage.stores).chain(&finding.also).copied();
-    let all = named.chain(failed).chain(finding.cause.and_then(RegionCause::store));
-    all.map(|store| store.0).collect::<std::collections::BTreeSet<_>>().into_iter().collect()
 }
 
 fn is_halted(finding: &Finding) -> bool {
@@ -106,10 +96,14 @@ fn subject(subject: &FindingSubject) -> Subject {
 }
 
 /// The commands that investigate the cause and the first subject, followed by the steps that fix the problem.
-fn all_steps(finding: &Finding, own: Vec<Step>) -> Vec<Step> {
+fn all_steps(finding: &Finding, own: Vec<Step>, part: &ClusterPart) -> Vec<Step> {
     let also = finding.also.first().map(Step::why_store);
     if let Some(selector) = finding.outage.as_ref().and_then(Outage::selector) {
-        return [Step::why_store(selector)].into_iter().chain(also).collect();
+        return [Step::why_store(selector)]
+            .into_iter()
+            .chain(also)
+            .chain(causes::steps(finding, part))
+            .collect();
     }
     let mut all = Vec::from_iter(match finding.cause {
         // `why` cannot explain a store that PD does not know.
@@ -130,12 +124,16 @@ fn all_steps(finding: &Finding, own: Vec<Step>) -> Vec<Step> {
     if is_halted(finding) {
         all.extend(steps::resume_scheduling());
     }
+    all.extend(causes::steps(finding, part));
+    all.extend(remedies(finding.reason.as_slice()));
+    if finding.kind == FindingKind::ZonesIgnored {
+        all.extend(labels::fit_setting(&part.health.labels));
+    }
     all.extend(own);
     // `max-replicas` affects neither other rules nor a default rule that was edited.
     if causes::lacks_stores(finding) || finding.rule_shortage().is_some() {
         all.push(steps::show_rules());
     }
-    all.extend(remedies(finding.reason.as_slice()));
     steps::unique(all)
 }
 
@@ -197,7 +195,7 @@ mod tests {
         let reported = "1 region has too few healthy replicas because store 4 is unknown to PD (restart its process, \
                         which then registers it)";
         assert_eq!(check.summary, reported);
-        assert_eq!(check.next, ["pd-ctl -o table store", "pd-ctl why region 7"]);
+        assert_eq!(check.next[..2], ["pd-ctl -o table store", "pd-ctl why region 7"]);
     }
 
     #[test]
@@ -248,7 +246,12 @@ mod tests {
             "{}",
             check.summary
         );
-        let next = ["pd-ctl why region 7", "pd-ctl -o table store", "pd-ctl rules"];
+        let next = [
+            "pd-ctl why region 7",
+            "pd-ctl -o table store",
+            "add a store that the placement rule allows",
+            "pd-ctl rules",
+        ];
         assert_eq!(check.next, next);
         let check = short(("pd", "default"), cause, regions);
         assert_eq!(check.cause, blamed("pd/default"));
@@ -314,7 +317,7 @@ mod tests {
         assert_eq!(checked(halted()).next, resumed);
         let check = checked_in(true, halted());
         assert!(check.summary.starts_with("an unsafe recovery halts scheduling"), "{}", check.summary);
-        assert_eq!(check.next, ["pd-ctl unsafe remove-failed-stores show"]);
+        assert_eq!(check.next, ["pd-ctl -o table unsafe remove-failed-stores show"]);
     }
 
     #[test]
@@ -327,7 +330,7 @@ mod tests {
         };
         let check = checked(full(300, 300));
         assert_eq!((check.stores.len(), check.subjects.len()), (300, 50), "the headline counts the stores");
-        let reported = "300 stores are too full for new replicas: the fullest disk is 91.5 % full, and the limit is 80 %";
+        let reported = "300 stores are too full for new replicas: the fullest disk is 91.5 % full, and low-space-ratio allows 80 %";
         assert_eq!((check.summary.as_str(), check.count, check.more), (reported, 300, 250));
         let reported = "stores 1, 2 and 3 are too full";
         assert!(checked(full(3, 3)).summary.starts_with(reported));

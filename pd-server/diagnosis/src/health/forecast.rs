@@ -17,7 +17,7 @@ pub fn to_api(forecast: &Forecast, stores: &StoreTable) -> api::Forecast {
     });
     api::Forecast {
         summary: summary(forecast),
-        complete: forecast.is_complete,
+        complete: forecast.is_complete && forecast.knows_all_regions,
         moves: forecast.moves,
         bytes: forecast.moved_bytes,
         leader_transfers: forecast.leader_transfers,
@@ -91,6 +91,11 @@ fn summary(forecast: &Forecast) -> String {
         let regions = count(forecast.without_majority, "region");
         text = format!("{regions} will lose quorum and become unavailable; {text}");
     }
+    if !forecast.knows_all_regions {
+        text = format!(
+            "this preview is incomplete, so do not rely on it until all regions have reported; for the known ones, {text}"
+        );
+    }
     if let Some(ForecastDuration { ms, basis }) = forecast.duration {
         let basis = match basis {
             DurationBasis::Measured => "as fast as stores were filled or emptied in the last 10 min",
@@ -98,7 +103,7 @@ fn summary(forecast: &Forecast) -> String {
         };
         text += &format!(" in about {}, {basis}", duration(ms));
     }
-    if let Some(level) = &forecast.joined_load {
+    if let Some(level) = forecast.joined_load.as_ref().filter(|level| level.percent > 0) {
         let when = match forecast.load_ms {
             None => "once they have moved,".to_owned(),
             Some(..60_000) => "within a minute".to_owned(),
@@ -142,6 +147,7 @@ mod tests {
     fn forecast() -> Forecast {
         Forecast {
             is_complete: true,
+            knows_all_regions: true,
             stores: Vec::new(),
             moves: 0,
             moved_bytes: 0,

@@ -40,7 +40,11 @@ pub fn fill(checks: &mut [Check]) {
 
 impl Named {
     fn add(&mut self, check: &Check) {
+        let is_silence =
+            [Code::StoreDown, Code::StoreDisconnected].iter().any(|it| it.headline() == check.headline);
         match check.cause.as_ref().and_then(|cause| cause.subject.as_ref()) {
+            // A quorum takes several stores to lose.
+            _ if is_silence && check.code == Code::RegionNoQuorum => self.stores.extend(&check.stores),
             // Its other stores may be missing for another reason.
             Some(Subject::Store(store)) => self.stores.extend([*store]),
             _ => self.stores.extend(&check.stores),

@@ -58,8 +58,8 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
     let is_expiring = |hold: &&Hold| {
         holds.left_ms(hold) <= EXPIRING_MS.min(hold.until_ms.saturating_sub(hold.since_ms) / 4)
     };
-    let are_down = |stores: &[u64]| {
-        format!("{} {} down", store_names(stores), if stores.len() == 1 { "is" } else { "are" })
+    let are_stopped = |stores: &[u64]| {
+        format!("{} {} stopped", store_names(stores), if stores.len() == 1 { "is" } else { "are" })
     };
 
     let outlook = Some(format!(
@@ -71,14 +71,15 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
     if checks.iter().any(|check| is_failure(check) && !holds.is_planned(check)) {
         for check in checks.iter_mut().filter(|check| holds.is_planned(check)) {
             check.outlook.clone_from(&outlook);
-            check.headline += " for maintenance";
+            Code::StoreMaintenance.headline().clone_into(&mut check.headline);
+            check.steps.retain(|step| step.purpose.is_some());
         }
     } else {
         checks.retain(|check| !holds.is_planned(check));
         if !of_stopped().any(|hold| is_expiring(&hold)) {
             let summary = format!(
                 "{} for maintenance, with {} of the hold left",
-                are_down(&stopped),
+                are_stopped(&stopped),
                 duration(holds.left_ms(first))
             );
             let steps = vec![Step::why_store(&first.selector)];
@@ -93,13 +94,16 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
         let stores: Vec<u64> =
             stopped.iter().copied().filter(|store| holds.of(*store) == Some(hold)).collect();
         let summary =
-            format!("{}, and the hold expires in {}", are_down(&stores), duration(holds.left_ms(hold)));
+            format!("{}, and the hold expires in {}", are_stopped(&stores), duration(holds.left_ms(hold)));
         let by = if is_plain(&hold.by) {
             hold.by.clone()
         } else {
             format!("'{}'", hold.by.replace('\'', "'\\''"))
         };
-        let steps = vec![Step::hold(format!("{} --for 1h --by {by}", hold.selector))];
+        let steps = vec![
+            Step::words(format!("start {}", store_names(&stores))),
+            Step::hold(format!("{} --for 1h --by {by}", hold.selector)),
+        ];
         let outlook = Some("once the hold has expired, PD treats the stop as a failure".to_owned());
         checks.push(Check {
             steps,
@@ -152,10 +156,13 @@ mod tests {
             &MemberPart { leader: Some("pd".into()), serves: true, holds, ..MemberPart::default() },
         )
         .checks;
-        let headlines =
-            ["Store 4 is down", "The hold of store 1 expires soon", "Store 1 is down for maintenance"];
+        let headlines = [
+            "Store 4 is disconnected",
+            "The hold of store 1 expires soon",
+            "Store 1 is stopped for maintenance",
+        ];
         assert_eq!(Vec::from_iter(checks.iter().map(Check::title)), headlines);
-        assert_eq!(checks[1].next, [r"pd-ctl hold 1 --for 1h --by 'Al'\''s team'"]);
+        assert_eq!(checks[1].next[1], r"pd-ctl hold 1 --for 1h --by 'Al'\''s team'");
     }
 
     #[test]
@@ -163,10 +170,10 @@ mod tests {
         assert_eq!(reported(&[], 110), [""; 0]);
         assert_eq!(
             reported(&[1, 2], 60),
-            ["STORE_MAINTENANCE stores 1 and 2 are down for maintenance, with 1 h of the hold left"]
+            ["STORE_MAINTENANCE stores 1 and 2 are stopped for maintenance, with 1 h of the hold left"]
         );
         assert_eq!(reported(&[1, 3], 60), ["REGION_SHORT 1", "REGION_SHORT 3"]);
-        let expiring = "HOLD_EXPIRING store 1 is down, and the hold expires in 10 m";
+        let expiring = "HOLD_EXPIRING store 1 is stopped, and the hold expires in 10 m";
         assert_eq!(reported(&[1], 110), [expiring]);
         assert_eq!(reported(&[1, 3], 110), ["REGION_SHORT 1", "REGION_SHORT 3", expiring]);
     }

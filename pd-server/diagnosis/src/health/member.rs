@@ -12,12 +12,17 @@ use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
 use pd_member::{MemberId, MemberState, Presence, presence};
 use pd_records::gc::{self, GcBarrier};
+use pd_records::tso::ClockReading;
+use raft_core::BootTime;
 use tls::Tls;
 
 use super::maintenance::HoldsInForce;
 use super::parts::{Installation, MemberPart};
 use super::security::MemberSecurity;
 use super::{HealthMonitor, WAIT_MAX, callers};
+
+/// An older reading of a clock may be from before its correction.
+const CLOCK_READING_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// The first client URL without its scheme.
 fn address(client_urls: &[String]) -> String {
@@ -115,6 +120,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         quota: pd.kv.quota(),
         largest_prefix: pd.kv.largest_prefix(),
         pauses: monitor.pauses.lock().clone(),
+        clock_offsets: clock_offsets(pd),
         clock_ahead_ms: u64::try_from(ahead_ms).unwrap_or(0),
         timestamps_ahead_ms: newest_ms.saturating_sub(as_of_ms),
         unapplied: pd.replicated_config.now().unapplied(),
@@ -133,6 +139,16 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         rejected_store_hosts: callers::rejected_store_hosts(&failed_calls),
         failed_calls,
     }
+}
+
+fn clock_offsets(pd: &Pd) -> Vec<(String, i64)> {
+    let (now, own_ms) = (BootTime::now(), pd.clock.unguarded_ms());
+    let offset = |reading: ClockReading| {
+        let age = Some(now.since(reading.at)).filter(|age| *age <= CLOCK_READING_AGE_MAX)?;
+        Some(reading.wall_ms.saturating_add(age.as_millis() as i64).saturating_sub(own_ms))
+    };
+    let met = pd.members.directory().handshakes().into_values();
+    met.filter_map(|met| Some((met.identity.name, offset(met.reading?)?))).collect()
 }
 
 /// The names of the members whose log or state machine is stalled.

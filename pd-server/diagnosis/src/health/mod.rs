@@ -17,6 +17,7 @@ pub mod forecast;
 mod garbage;
 mod headlines;
 mod installation;
+mod labels;
 mod loss;
 mod maintenance;
 mod member;
@@ -28,8 +29,9 @@ mod parts;
 mod pauses;
 mod quota;
 mod reason;
-mod replacements;
+mod rejected_stores;
 mod resolved_ts;
+mod risky_settings;
 mod rule_list;
 mod schedule_denied;
 mod security;
@@ -59,12 +61,12 @@ use pd_kv::term::Term;
 use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
 use pd_records::failed_calls::FailedCalls;
-use scheduler::{KeyMap, MapRequest, Planner, RegionId, Serving, Survey, SurveyInput};
+use scheduler::{KeyMap, MapRequest, NodeState, Planner, RegionId, Serving, Survey, SurveyInput};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
-use work::{Repairs, WorkFacts};
+use work::{Speeds, WorkFacts};
 
 use crate::tables::TableNames;
 
@@ -118,7 +120,7 @@ struct Surveyed {
     term: Term,
     survey: Arc<Mutex<Survey>>,
     part: ClusterPart,
-    repairs: Repairs,
+    speeds: Speeds,
     made: Instant,
     took: Duration,
     maps: Vec<(MapRequest, Arc<KeyMap>)>,
@@ -419,11 +421,11 @@ impl HealthMonitor {
             .lock()
             .as_ref()
             .filter(|s| s.term == session.term)
-            .map(|s| (Arc::clone(&s.survey), s.repairs.clone()));
+            .map(|s| (Arc::clone(&s.survey), s.speeds.clone()));
         let new =
-            || (Arc::new(Mutex::new(Survey::new(cluster.regions().reported().clone()))), Repairs::default());
-        let (survey, mut repairs) = kept.unwrap_or_else(new);
-        let work = work.work(&input, &mut repairs);
+            || (Arc::new(Mutex::new(Survey::new(cluster.regions().reported().clone()))), Speeds::default());
+        let (survey, mut speeds) = kept.unwrap_or_else(new);
+        let work = work.work(&input, &mut speeds);
         let at = input.at;
         let wall_ms_at = now_ms();
 
@@ -464,7 +466,7 @@ impl HealthMonitor {
         };
         let made = Instant::now();
         *self.surveyed.lock() =
-            Some(Surveyed { term: session.term, survey, part, repairs, made, took, maps: Vec::new() });
+            Some(Surveyed { term: session.term, survey, part, speeds, made, took, maps: Vec::new() });
     }
 }
 
@@ -472,20 +474,20 @@ impl HealthMonitor {
 async fn ask_planner(cluster: &Cluster) -> Option<PlannerFacts> {
     let question = |planner: &mut Planner, now| {
         let serving = planner.serving(now);
-        let part = ClusterPart {
-            max_store_down_ms: planner.config().max_store_down_time_ms,
-            has_hidden_absence: serving.has_hidden_absence(),
-            lacks_stores: !planner.short_rules(now).is_empty(),
-            ..ClusterPart::default()
-        };
+        let part = ClusterPart { has_hidden_absence: serving.has_hidden_absence(), ..ClusterPart::default() };
         PlannerFacts { input: planner.survey_input(now), work: WorkFacts::ask(planner, now), serving, part }
     };
     let mut facts = cluster.plan(question).await.ok()?;
 
     let connected = facts.input.stores.iter().filter(|it| it.status.health.sends_heartbeats());
     let connected: Vec<u64> = connected.map(|it| it.store.0).collect();
-    facts.part.blocking_replacement = cluster.stores_blocking_replacement();
-    facts.part.blocking_replacement.retain(|store| !connected.contains(store));
+    facts.part.version_behind = risky_settings::version_behind(cluster);
+    facts.part.rejected = cluster.rejected_stores();
+    for store in facts.input.stores.iter().filter(|it| it.node_state != NodeState::Removed) {
+        facts.part.silent.extend(store.status.health.problem().map(|problem| (store.store.0, problem)));
+        facts.part.ordinary_stores += usize::from(!store.status.is_offline && !store.status.is_exclusive);
+        facts.part.leaving.extend(store.status.is_offline.then_some(store.store.0));
+    }
 
     let resolved = cluster.min_resolved(connected).await.ok()?;
     facts.part.resolved = resolved.by_store.into_iter().collect();

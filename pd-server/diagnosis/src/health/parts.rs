@@ -6,14 +6,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::{HandedBack, ShadowState};
-use pd_cluster::{DrStatus, UnreachedStore};
+use pd_cluster::{DrStatus, RejectedStore, UnreachedStore};
 use pd_member::availability::{CutOff, FailedTransfers};
 use pd_member::migration::Progress;
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
 use pd_records::failed_calls::RepeatedCall;
 use pd_records::gc::GcBarrier;
-use scheduler::{ClusterHealth, Time};
+use scheduler::{ClusterHealth, StoreProblem, Time};
 
 use super::failed_tombstones::FailedTombstone;
 use super::garbage::GcNeed;
@@ -34,8 +34,16 @@ pub struct ClusterPart {
     pub without_tombstone: Vec<FailedTombstone>,
     /// Stores that cannot be reached at their addresses.
     pub unreached: Vec<UnreachedStore>,
-    /// Silent stores at whose addresses PD has rejected a new store.
-    pub blocking_replacement: Vec<u64>,
+    /// Stores that PD does not let register.
+    pub rejected: Vec<RejectedStore>,
+    /// Stores that send no heartbeats, by ID.
+    pub silent: Vec<(u64, StoreProblem)>,
+    /// Stores that are being removed.
+    pub leaving: Vec<u64>,
+    /// The number of stores that stay, and that no label reserves.
+    pub ordinary_stores: usize,
+    /// The version of a store that could not register again, and `cluster-version`.
+    pub version_behind: Option<(String, String)>,
     pub partition: scheduler::Partition,
     /// The IDs of label rules that keep Regions where they are.
     pub schedule_denied: Vec<String>,
@@ -50,14 +58,20 @@ pub struct ClusterPart {
     /// The resolved timestamps of the connected stores.
     pub resolved: Vec<(u64, u64)>,
     pub work: Vec<api::Work>,
-    pub max_store_down_ms: u64,
-    /// Whether too few connected stores match some placement rule.
-    pub lacks_stores: bool,
     /// See [`scheduler::Serving::has_hidden_absence`].
     pub has_hidden_absence: bool,
 }
 
 impl ClusterPart {
+    pub fn is_silent(&self, store: u64) -> bool {
+        self.silent.binary_search_by_key(&store, |(id, _)| *id).is_ok()
+    }
+
+    /// Whether the store is silent only because PD rejects it.
+    pub fn is_rejected(&self, store: u64) -> bool {
+        self.rejected.iter().any(|it| it.is_known && it.id == store)
+    }
+
     /// Converts a time of the planner to ms since 1970.
     pub fn wall_ms(&self, time: Time) -> u64 {
         let (ahead, behind) = (time.ms_since(self.at), self.at.ms_since(time));
@@ -103,6 +117,8 @@ pub struct MemberPart {
     pub stalled: Vec<String>,
     /// How far this member's clock is held back, in ms.
     pub clock_ahead_ms: u64,
+    /// The other members' clocks by name, in ms ahead of this one.
+    pub clock_offsets: Vec<(String, i64)>,
     /// How far the next timestamp is ahead of the clock, in ms.
     pub timestamps_ahead_ms: u64,
     /// Settings of the group that have no effect.

@@ -3,7 +3,7 @@
 
 use api::{Reason, Step, Subject};
 use pd_records::config::catalog;
-use scheduler::{Refusal, StoreLimit};
+use scheduler::{REGION_SILENT_MS, Refusal, RefusalKind, StoreLimit};
 
 use super::steps;
 
@@ -46,7 +46,9 @@ fn numbers(refusal: &Refusal) -> Numbers {
         Refusal::StaleTerm { given, known, .. } => (*given, *known),
         Refusal::TooLargeToMove { size_mib, limit_mib, .. } => (*size_mib, *limit_mib),
 
-        Refusal::StoreSilent { silent_ms, .. } => return Numbers { number: Some(*silent_ms), limit: None },
+        Refusal::StoreSilent { silent_ms, .. } | Refusal::LeaderLost { for_ms: silent_ms, .. } => {
+            return Numbers { number: Some(*silent_ms), limit: None };
+        }
         Refusal::TimesOut { times, .. } | Refusal::KeepsCrashing { times, .. } => {
             return Numbers { number: Some(*times), limit: None };
         }
@@ -147,6 +149,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::Joint(region)
         | Refusal::NoLeader(region)
         | Refusal::NoLeaderTarget(region)
+        | Refusal::LeaderLost { region, .. }
         | Refusal::BadReport { region, .. }
         | Refusal::StaleEpoch { region, .. }
         | Refusal::StaleTerm { region, .. }
@@ -196,7 +199,22 @@ fn remedy(refusal: &Refusal) -> Vec<Step> {
     };
     vec![match refusal {
         Refusal::Halted => return steps::resume_scheduling().into(),
-        Refusal::NoTarget { .. } => steps::show_stores(),
+        Refusal::NoTarget { because, .. } => {
+            let is_full = |(kind, _): &(RefusalKind, usize)| {
+                matches!(kind, RefusalKind::LowSpace | RefusalKind::DiskReserve | RefusalKind::AlmostFull)
+            };
+            let cure = match because.iter().any(is_full) {
+                true => Step::words("free disk space on the full stores, or add a store"),
+                false => add_store(),
+            };
+            return vec![steps::show_stores(), cure];
+        }
+        Refusal::TooFewStores(_) => add_store(),
+        // Until then, the other replicas of an idle Region may still notice the loss by themselves.
+        Refusal::LeaderLost { region, for_ms: REGION_SILENT_MS.., candidate: Some(store), .. } => {
+            Step::words(format!("restart store {store}"))
+                .only_if(format!("its log shows no progress in the election of region {region}"))
+        }
         Refusal::SwitchedOff(item) => steps::restore_default(item, true),
         Refusal::CheckerPaused { checker, .. } => steps::resume_checker(checker),
         Refusal::SchedulerPaused { scheduler, .. } => {
@@ -209,7 +227,7 @@ fn remedy(refusal: &Refusal) -> Vec<Step> {
         Refusal::LeadersGranted(store) => free("grant", store),
         Refusal::StoreHeld(store) => Step::unhold(store),
         Refusal::LeadersRejected { .. } => {
-            command("config show label-property".into(), "show these settings")
+            command("-o table config show label-property".into(), "show these settings")
         }
         Refusal::StoreLimit { store, kind, rate, .. } => match StoreLimit::default().of(*kind) {
             usual if *rate < usual => {
@@ -231,6 +249,11 @@ fn remedy(refusal: &Refusal) -> Vec<Step> {
         // The numbers explain the other refusals. No single command helps against them.
         _ => return Vec::new(),
     }]
+}
+
+/// The refusal names the labels that it needs.
+fn add_store() -> Step {
+    Step::words("add a store that the placement rule allows")
 }
 
 /// Adapts steps to a running unsafe recovery. Scheduling is halted until it ends, whatever the configuration

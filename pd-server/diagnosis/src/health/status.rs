@@ -13,8 +13,8 @@ use super::other_members::{self, is_loopback, spare_voters};
 use super::parts::{ClusterPart, MemberPart};
 use super::{
     availability, broken_links, callers, dr_auto_sync, failed_tombstones, filling_stores, findings, garbage,
-    headlines, installation, maintenance, member_disks, mutes, no_leader, replacements, resolved_ts,
-    schedule_denied, security, steps, switch, unreached_stores, untested_stores,
+    headlines, installation, labels, maintenance, member_disks, mutes, no_leader, rejected_stores,
+    resolved_ts, risky_settings, schedule_denied, security, steps, switch, unreached_stores, untested_stores,
 };
 
 #[cfg(test)]
@@ -32,6 +32,8 @@ const TIMESTAMPS_AHEAD_MS_MIN: u64 = 10_000;
 const SETTINGS_NAMED_MAX: usize = 5;
 /// Smaller differences between clocks are normal.
 const CLOCK_MS_MIN: u64 = 1;
+/// A reading of another member's clock is only as exact as its response is quick.
+const OTHER_CLOCK_MS_MIN: u64 = 3_000;
 
 /// A shadow that cannot read tikv/pd is reported once its data has this age. A change of tikv/pd's leader
 /// takes less.
@@ -108,6 +110,7 @@ fn all_checks(cluster: Option<&ClusterPart>, member: &MemberPart) -> Vec<Check> 
         found.extend(super::quota::check(member));
         found.extend(settings(member));
         found.extend(callers::checks(member, &found));
+        callers::explain_silence(member, &mut found);
         found.extend(garbage::checks(member.gc_need.as_ref(), member.standing_safe_point, member.as_of_ms));
     } else if found.is_empty() {
         let leader = member.leader.as_deref().unwrap_or("the leader");
@@ -123,6 +126,7 @@ fn all_checks(cluster: Option<&ClusterPart>, member: &MemberPart) -> Vec<Check> 
     found.extend(security::checks(&member.security));
     found.extend(installation::checks(member));
     found.extend(clock(member));
+    found.extend(other_clocks(member));
     found.extend(outdated_shadow(member));
     found.extend(switch::check(member));
     found
@@ -140,8 +144,10 @@ fn add_cluster_checks(found: &mut Vec<Check>, cluster: &ClusterPart, member: &Me
 
     found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
     found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
-    let replacement = replacements::check(&cluster.blocking_replacement, found);
-    found.extend(replacement);
+    let rejections = rejected_stores::checks(cluster, found);
+    found.extend(rejections);
+    found.extend(labels::checks(&cluster.health.labels));
+    found.extend(risky_settings::checks(cluster));
     found.extend(broken_links::checks(&cluster.partition, member.as_of_ms));
     found.extend(filling_stores::check(&cluster.filling));
     found.extend(untested_stores::check(&cluster.untested));
@@ -339,6 +345,18 @@ fn wrong_urls(member: &MemberPart) -> Option<Check> {
     let wrong: Vec<(&String, &WrongUrl)> = own.chain(others).collect();
     let summary = wrong.iter().map(|(name, url)| format!("{name} {url}")).collect::<Vec<_>>().join("; ");
     of_members(Code::MemberWrongUrl, summary, wrong.iter().map(|(name, _)| *name), steps::show_members())
+}
+
+fn other_clocks(member: &MemberPart) -> impl Iterator<Item = Check> + '_ {
+    let mut offsets = Vec::from_iter(member.clock_offsets.iter().map(|(_, ms)| *ms).chain([0]));
+    offsets.sort_unstable();
+    let median = offsets[offsets.len() / 2];
+    member.clock_offsets.iter().filter_map(move |(name, ms)| {
+        let ahead_ms =
+            u64::try_from(ms.saturating_sub(median)).ok().filter(|ms| *ms >= OTHER_CLOCK_MS_MIN)?;
+        let summary = format!("the clock of {name} is {} ahead of the other members", duration(ahead_ms));
+        of_members(Code::ClockAhead, summary, [name], Step::words(format!("correct the clock of {name}")))
+    })
 }
 
 fn clock(member: &MemberPart) -> Option<Check> {

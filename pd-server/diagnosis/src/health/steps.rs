@@ -30,12 +30,16 @@ pub fn show_label_rules() -> Step {
 }
 
 pub fn show_recovery() -> Step {
-    Step::command("pd-ctl unsafe remove-failed-stores show", "show its progress")
+    Step::command("pd-ctl -o table unsafe remove-failed-stores show", "show its progress")
 }
 
 pub fn oldest_transaction() -> Step {
     let query = "select * from information_schema.cluster_tidb_trx order by start_time limit 1";
     Step::command(query, "in TiDB: find the oldest transaction")
+}
+
+pub fn make_room() -> Step {
+    Step::words("free disk space on those stores, or add a store")
 }
 
 pub fn restore_default(item: &str, value: impl Display) -> Step {

@@ -353,7 +353,11 @@ pub fn store(
     let problem = surveyed.status.health.problem();
 
     let mut lines = Vec::new();
-    lines.extend(problem.map(|problem| problem_line(id, problem, &surveyed.status, now, max_store_down_ms)));
+    // The status knows whether and when the replicas can be replaced.
+    let outlook = caused.iter().find_map(|check| check.outlook.as_deref());
+    lines.extend(
+        problem.map(|problem| problem_line(id, problem, &surveyed.status, outlook, now, max_store_down_ms)),
+    );
     lines.extend(caused.iter().map(|check| Reason { text: check.summary.clone(), ..Reason::default() }));
     // A Region without a majority cannot move, so its replica stays on this store.
     let is_stuck = caused.iter().any(|check| check.code == Code::RegionNoQuorum);
@@ -411,22 +415,12 @@ fn problem_line(
     id: StoreId,
     problem: StoreProblem,
     status: &StoreStatus,
+    outlook: Option<&str>,
     now: Time,
     max_store_down_ms: u64,
 ) -> Reason {
-    let rule = match problem {
-        StoreProblem::Disconnected if status.is_held => {
-            "; its replicas are kept until its hold ends".to_owned()
-        }
-        StoreProblem::Disconnected if !status.is_offline => {
-            let after = duration(max_store_down_ms);
-            format!("; regions that still have a quorum get a new replica elsewhere after {after}")
-        }
-        StoreProblem::Disconnected | StoreProblem::Down => {
-            "; regions that still have a quorum get a new replica elsewhere".to_owned()
-        }
-        StoreProblem::Gone | StoreProblem::Unregistered => String::new(),
-    };
+    let outlook = outlook.or(status.is_held.then_some("its replicas are kept until its hold ends"));
+    let rule = outlook.map_or_else(String::new, |outlook| format!("; {outlook}"));
     let text = match problem {
         // A removed store is not silent, so it has its own text. PD knows each store that it explains.
         StoreProblem::Gone | StoreProblem::Unregistered => format!("store {id} was removed"),

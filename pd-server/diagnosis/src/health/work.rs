@@ -1,15 +1,17 @@
 //! Drains, joins and repairs that are in progress: how far they are, how long they will take, and what limits
 //! them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use api::Work;
 use input::number_text::{bytes, count, duration};
 use pd_cluster::{prepared_bytes, store_names};
 use scheduler::{NodeState, Planner, Refusal, StoreProgress, StoreState, SurveyInput, Time};
 
-/// The speed of repairs is measured over this time in ms, like that of drains.
+/// Speeds are measured over at most this time in ms,
 const WINDOW_MS: u64 = 10 * 60 * 1_000;
+/// and over at least this time.
+const MEASURED_MS_MIN: u64 = 20_000;
 
 /// What the planner knows beyond the input of a survey.
 pub struct WorkFacts {
@@ -18,19 +20,26 @@ pub struct WorkFacts {
     join_waits: Option<Refusal>,
 }
 
-/// The number of Regions that needed a repair at recent surveys. It starts again whenever there are none.
+/// For each kind of work in progress, what was left at recent surveys.
 #[derive(Clone, Default)]
-pub struct Repairs {
+pub struct Speeds(BTreeMap<&'static str, Samples>);
+
+#[derive(Clone, Default)]
+struct Samples {
     most: u64,
-    samples: VecDeque<(Time, u64)>,
+    recent: VecDeque<(Time, u64)>,
 }
 
-/// In bytes or in Regions.
-struct Amounts {
+/// One kind of work. The amounts are bytes or Regions.
+struct Task<'a> {
+    kind: &'static str,
+    stores: Vec<u64>,
     left: u64,
-    whole: u64,
-    /// The amount that was done recently, per ms.
-    speed: f64,
+    /// `None` for the most that was ever left.
+    whole: Option<u64>,
+    waits: Option<&'a Refusal>,
+    /// True if some of it cannot go on without help, so that it has no end.
+    is_stuck: bool,
 }
 
 impl WorkFacts {
@@ -44,67 +53,94 @@ impl WorkFacts {
         WorkFacts { progress, join_waits }
     }
 
-    pub fn work(&self, input: &SurveyInput, repairs: &mut Repairs) -> Vec<Work> {
+    pub fn work(&self, input: &SurveyInput, speeds: &mut Speeds) -> Vec<Work> {
         let up = input.stores.iter().filter(|store| store.node_state.store_state() == StoreState::Up);
         let needed = prepared_bytes(up.map(|store| store.bytes));
-        let drain_waits = input.drains.iter().find_map(|drain| Some(&drain.waits.as_ref()?.1));
-        let drains =
-            self.of_stores(NodeState::Removing, "drain", drain_waits, |it| (it.bytes, it.began_bytes));
-        let joins = self.of_stores(NodeState::Preparing, "join", self.join_waits.as_ref(), |it| {
-            (needed.saturating_sub(it.bytes), needed)
-        });
-        let repairs = repairs.add(input.at, input.repairs_left).map(|amounts| {
-            let left = count(amounts.left, "region");
-            amounts.work("repair", "repairs", &left, input.repairs_wait.as_ref())
-        });
-        [repairs, drains, joins].into_iter().flatten().collect()
+        let repairs = Task {
+            kind: "repair",
+            stores: Vec::new(),
+            left: input.repairs_left,
+            whole: None,
+            waits: input.repairs_wait.as_ref(),
+            is_stuck: !input.repairs.is_empty(),
+        };
+        let drains = Task {
+            waits: input.drains.iter().find_map(|drain| Some(&drain.waits.as_ref()?.1)),
+            is_stuck: input.drains.iter().any(|drain| drain.stopped.is_some()),
+            ..self.of_stores(NodeState::Removing, "drain", |it| (it.bytes, it.began_bytes))
+        };
+        let joins = Task {
+            waits: self.join_waits.as_ref(),
+            ..self.of_stores(NodeState::Preparing, "join", |it| (needed.saturating_sub(it.bytes), needed))
+        };
+        [repairs, drains, joins].into_iter().filter_map(|task| speeds.describe(input.at, task)).collect()
     }
 
     /// `amounts` returns the bytes that a store has left, and those that it had at first.
     fn of_stores(
         &self,
         state: NodeState,
-        kind: &str,
-        waits: Option<&Refusal>,
+        kind: &'static str,
         amounts: impl Fn(&StoreProgress) -> (u64, u64),
-    ) -> Option<Work> {
-        let stores: Vec<&StoreProgress> =
-            self.progress.iter().filter(|it| it.node_state == state && amounts(it).0 > 0).collect();
-        let sum = Amounts {
-            left: stores.iter().map(|it| amounts(it).0).sum(),
-            whole: stores.iter().map(|it| amounts(it).1).sum(),
-            speed: stores.iter().map(|it| it.moved_bytes as f64 / it.within_ms.max(1) as f64).sum(),
-        };
-        let stores: Vec<u64> = stores.iter().map(|it| it.store.0).collect();
-        let work = sum.work(kind, &format!("{kind} of {}", store_names(&stores)), &bytes(sum.left), waits);
-        (!stores.is_empty()).then_some(Work { stores, ..work })
-    }
-}
-
-impl Repairs {
-    fn add(&mut self, now: Time, left: u64) -> Option<Amounts> {
-        // While the planner still finds Regions, their number says nothing about the speed.
-        if left == 0 || left > self.most {
-            *self = Repairs { most: left, samples: VecDeque::new() };
+    ) -> Task<'_> {
+        let stores = || self.progress.iter().filter(|it| it.node_state == state && amounts(it).0 > 0);
+        Task {
+            kind,
+            stores: stores().map(|it| it.store.0).collect(),
+            left: stores().map(|it| amounts(it).0).sum(),
+            whole: Some(stores().map(|it| amounts(it).1).sum()),
+            waits: None,
+            is_stuck: false,
         }
-        self.samples.retain(|(at, _)| now.ms_since(*at) <= WINDOW_MS);
-        self.samples.push_back((now, left));
-        let (since, before) = self.samples[0];
-        let speed = before.saturating_sub(left) as f64 / now.ms_since(since).max(1) as f64;
-        (left > 0).then_some(Amounts { left, whole: self.most, speed })
     }
 }
 
-impl Amounts {
-    fn work(&self, kind: &str, what: &str, left: &str, waits: Option<&Refusal>) -> Work {
-        let done_permille =
-            (1_000.0 * (1.0 - self.left as f64 / self.whole.max(self.left).max(1) as f64)) as u16;
-        let left_ms = (self.speed > 0.0).then(|| (self.left as f64 / self.speed).min(1e15) as u64);
+impl Speeds {
+    /// `None` if nothing is left.
+    fn describe(&mut self, now: Time, task: Task<'_>) -> Option<Work> {
+        let Task { kind, stores, left, whole, waits, is_stuck } = task;
+        if left == 0 {
+            self.0.remove(kind);
+            return None;
+        }
+        let samples = self.0.entry(kind).or_default();
+        samples.add(now, left);
+        let left_ms = samples.left_ms(now, left).filter(|_| !is_stuck);
+        let whole = whole.unwrap_or(samples.most).max(left);
+        let done_permille = (1_000.0 * (1.0 - left as f64 / whole as f64)) as u16;
+
+        let (what, amount) = match stores.as_slice() {
+            [] => ("repairs".to_owned(), count(left, "region")),
+            stores => (format!("{kind} of {}", store_names(stores)), bytes(left)),
+        };
         let limit = waits.map(ToString::to_string);
-        let mut summary = format!("{what}: {} % done, {left} left", done_permille / 10);
+        let mut summary = format!("{what}: {} % done, {amount} left", done_permille / 10);
         summary.extend(left_ms.map(|ms| format!(", about {}", duration(ms.next_multiple_of(1_000)))));
         summary.extend(limit.iter().map(|limit| format!("; waiting because {limit}")));
-        Work { kind: kind.to_owned(), summary, stores: Vec::new(), done_permille, left_ms, limit }
+        Some(Work { kind: kind.to_owned(), summary, stores, done_permille, left_ms, limit })
+    }
+}
+
+impl Samples {
+    fn add(&mut self, now: Time, left: u64) {
+        // While more work turns up, its amount says nothing about the speed.
+        if left > self.most {
+            *self = Samples { most: left, recent: VecDeque::new() };
+        }
+        self.recent.retain(|(at, _)| now.ms_since(*at) <= WINDOW_MS);
+        self.recent.push_back((now, left));
+    }
+
+    /// Work begins with a burst, because the store limits have been saved up. So the lower speed counts: that
+    /// of the whole time, or that of its second half.
+    fn left_ms(&self, now: Time, left: u64) -> Option<u64> {
+        let whole_ms = Some(now.ms_since(self.recent.front()?.0)).filter(|ms| *ms >= MEASURED_MS_MIN)?;
+        let within = |ms: u64| {
+            let (at, before) = self.recent.iter().rfind(|(at, _)| now.ms_since(*at) >= ms)?;
+            let done = Some(before.saturating_sub(left)).filter(|done| *done > 0)?;
+            Some((left as f64 / done as f64 * now.ms_since(*at) as f64).min(1e15) as u64)
+        };
+        Some(within(whole_ms)?.max(within(whole_ms / 2)?))
     }
 }
 
@@ -113,19 +149,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_left_follows_from_the_speed_since_the_last_rise() {
-        let mut repairs = Repairs::default();
-        let mut summary = |at_s: u64, left| {
-            repairs
-                .add(Time(at_s * 1_000), left)
-                .map(|it| it.work("repair", "repairs", "some", Some(&Refusal::Halted)).summary)
+    fn the_time_left_ignores_a_first_burst_and_needs_recent_progress() {
+        let mut speeds = Speeds::default();
+        let mut left_s = |at_s: u64, left, is_stuck| {
+            let task = Task { kind: "repair", stores: Vec::new(), left, whole: None, waits: None, is_stuck };
+            speeds.describe(Time(at_s * 1_000), task)?.left_ms.map(|ms| ms / 1_000)
         };
-        assert_eq!(
-            summary(0, 100).unwrap(),
-            "repairs: 0 % done, some left; waiting because scheduling is halted"
-        );
-        summary(10, 400);
-        assert!(summary(70, 300).unwrap().starts_with("repairs: 25 % done, some left, about 3 m;"));
-        assert_eq!(summary(80, 0), None);
+        assert_eq!([left_s(0, 400, false), left_s(5, 310, false), left_s(60, 310, false)], [None; 3]);
+        assert_eq!(left_s(120, 300, false), Some(1_800));
+        assert_eq!(left_s(125, 300, true), None);
     }
 }

@@ -102,7 +102,9 @@ impl HotChange {
         let limit = cluster.config.hot_region_schedule_limit;
         let running = control.count(OperatorKind::HotRegion);
         if running >= limit.saturating_sub(1).max(1) {
-            return Err(Refusal::OperatorLimit { item: "hot-region-schedule-limit", running, limit });
+            let (item, limit) =
+                ("hot-region-schedule-limit, less one for leaders", limit.saturating_sub(1).max(1));
+            return Err(Refusal::OperatorLimit { item, running, limit });
         }
         Ok(())
     }

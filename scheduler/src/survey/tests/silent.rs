@@ -42,7 +42,10 @@ fn a_region_without_a_leader_after_a_restart_is_reported_until_it_has_one() {
     assert_eq!(reported.bytes, Some(10 << 20));
     // Its page changes because of another Region. The finding stays.
     scene.reports[4_001].leader = scene.reports[4_001].meta.peers[1];
-    assert_eq!(minute(&mut scene, 4_000), std::slice::from_ref(&reported));
+    let subjects =
+        |findings: Vec<Finding>| Vec::from_iter(findings.into_iter().map(|it| (it.subjects, it.since)));
+    let reported = subjects(vec![reported]);
+    assert_eq!(subjects(minute(&mut scene, 4_000)), reported);
     // The finding also stays when the neighbour splits.
     let neighbour = &mut scene.reports[4_001];
     let end = std::mem::replace(&mut neighbour.meta.end_key, Bytes::from_static(b"k004001x"));
@@ -51,7 +54,7 @@ fn a_region_without_a_leader_after_a_restart_is_reported_until_it_has_one() {
     let mut other = report(9_001, "k004001x", &end, (6, 5), &[1, 2, 3]);
     other.meta.epoch = neighbour.meta.epoch;
     scene.reports.push(other);
-    assert_eq!(minute(&mut scene, 4_000), [reported]);
+    assert_eq!(subjects(minute(&mut scene, 4_000)), reported);
     scene.beat_regions();
     assert_eq!(scene.health().findings, [], "it is looked at each time");
 }

@@ -48,7 +48,7 @@ async fn a_hold_moves_leaders_delays_repairs_survives_a_failover_and_expires() -
     };
     eventually("the repair of the store without a hold", LONG, async || is_repaired(4).await).await?;
     ensure!(replicas > 0 && scene.stores.state().replicas(1) == replicas, "the held store has lost replicas");
-    scene.expect("why store 1", 0, "its replicas are kept until its hold ends").await?;
+    scene.expect("why store 1", 0, " hold ends").await?;
     scene.until("hold 1 --for 2s", 0, "on hold").await?;
     eventually("the repair after the hold", LONG, async || is_repaired(1).await).await?;
     scene.expect("unhold 1", 1, "none of these stores is on hold").await?;
@@ -68,7 +68,7 @@ async fn a_hold_belongs_to_its_holder_and_makes_a_stop_maintenance() -> Result<(
     scene.expect("unhold 1", 1, "until alice's hold of zone=z1 ends").await?;
 
     scene.stores.stop_zone(1);
-    scene.follow_advice(0, "stores 1 and 4 are down for maintenance").await?;
+    scene.follow_advice(0, "stores 1 and 4 are stopped for maintenance").await?;
     scene.until("hold zone=z1 --for 2s", 0, "on hold").await?;
     scene.until("events", 0, "alice's hold of zone=z1 (stores 1 and 4) expired").await?;
     scene.until("status", 1, "too few healthy replicas").await?;

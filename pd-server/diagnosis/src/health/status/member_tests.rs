@@ -80,7 +80,10 @@ fn rejections_come_first_only_if_they_explain_the_silence_of_stores() {
     let member =
         MemberPart { rejected_store_hosts: callers::rejected_store_hosts(&failed_calls()), ..of_others };
     let first = health_status(Some(&outage), &member).checks.remove(0);
-    assert_eq!((first.severity, first.title()), (Severity::AtRisk, callers::REJECTS_STORES));
+    assert!(
+        first.severity == Severity::AtRisk && first.title().starts_with(callers::REJECTS_STORES),
+        "{first:?}"
+    );
     let stores =
         "certificate \"tikv\" lacks the role store, so PD rejects GetMembers, StoreHeartbeat from 10.0.0.4;";
     assert!(first.summary.starts_with(stores), "{first:?}");

@@ -22,7 +22,7 @@ use crate::health::maintenance::HoldsInForce;
 use crate::health::parts::Installation;
 
 /// Placeholders for values that only the user knows.
-const KNOWN_TO_USERS: [&str; 3] = ["DIR", "HOST", "NAME"];
+const KNOWN_TO_USERS: [&str; 5] = ["DIR", "HOST", "NAME", "PD", "VALUE"];
 
 #[test]
 fn generated_examples_give_each_code_a_way_out() {
@@ -34,7 +34,7 @@ fn generated_examples_give_each_code_a_way_out() {
             check.headline.starts_with(|c: char| c.is_uppercase() || c.is_numeric() || c == 't');
         assert!(is_sentence && !check.headline.contains(['{', '…']), "{check:?}");
         causes.extend(check.cause.map(|cause| cause.code));
-        steps.entry(check.code).or_default().extend(check.next);
+        steps.entry(check.code).or_default().extend(check.steps.into_iter().map(|step| step.action));
     }
     for code in Code::ALL {
         // Some codes appear only as the cause of another problem, whose steps lead to the cause.
@@ -90,11 +90,35 @@ fn is_unknown(word: &str) -> bool {
     is_placeholder && !KNOWN_TO_USERS.contains(&word) && Code::ALL.iter().all(|code| code.word() != word)
 }
 
+fn rejected(id: u64, is_known: bool) -> pd_cluster::RejectedStore {
+    let (asked, holder) = (String::new(), String::new());
+    let refusal =
+        pd_cluster::StoreRefusal::Duplicate { kind: "address", asked, holder, id: 4, is_new: !is_known };
+    pd_cluster::RejectedStore {
+        id,
+        is_known,
+        address: "10.0.0.4:20160".into(),
+        refusal,
+        holder_runs: false,
+        since_ms: 0,
+        at_ms: 0,
+    }
+}
+
 /// Health statuses that together have all codes.
 fn statuses() -> [Health; 16] {
     let address = "10.0.0.1:2379".to_owned();
     let cluster = ClusterPart {
-        health: ClusterHealth { learning: true, findings: findings(), ..ClusterHealth::default() },
+        health: ClusterHealth {
+            learning: true,
+            findings: findings(),
+            labels: scheduler::LocationLabels {
+                missing: vec![("az".into(), vec![StoreId(4)])],
+                fitting: vec!["zone".into()],
+                ..Default::default()
+            },
+            ..ClusterHealth::default()
+        },
         without_tombstone: vec![FailedTombstone { store: 4, since_ms: 0, times: 2, error: "full".into() }],
         unreached: vec![UnreachedStore {
             store: 4,
@@ -191,7 +215,14 @@ fn statuses() -> [Health; 16] {
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
     let follower = MemberPart { leading: false, serves: false, ..leader() };
     let without_leader = MemberPart { leader: None, others: with_lost_members().others, ..follower.clone() };
-    let replaced = ClusterPart { blocking_replacement: vec![4], ..whole() };
+    let replaced = ClusterPart {
+        rejected: vec![rejected(9, false), rejected(5, true)],
+        silent: vec![(4, StoreProblem::Down)],
+        health: ClusterHealth::default(),
+        ordinary_stores: 3,
+        version_behind: Some(("8.5.7".into(), "8.7.5".into())),
+        ..whole()
+    };
     let is_silent = |it: &Finding| it.kind == FindingKind::StoreSilent(StoreProblem::Disconnected);
     let silent = findings().into_iter().filter(is_silent).collect();
     let stopped =
@@ -293,7 +324,14 @@ fn refusals() -> [Refusal; 16] {
     let (item, kind) = ("replica-schedule-limit", LimitKind::AddPeer);
     [
         Refusal::Halted,
-        Refusal::NoTarget { region, stores: 3, up: 3, because: Vec::new(), needs: None },
+        Refusal::NoTarget {
+            region,
+            stores: 3,
+            up: 3,
+            because: Vec::new(),
+            rule: Arc::default(),
+            needs: None,
+        },
         Refusal::SwitchedOff("enable-make-up-replica"),
         Refusal::CheckerPaused { checker, left_ms: 1 },
         Refusal::SchedulerPaused { scheduler, left_ms: 1 },

@@ -13,10 +13,8 @@ const NAMED_MAX: usize = 3;
 
 /// The planner's data about the stores at one moment.
 pub struct StoresFacts {
-    now: Time,
     stores: Vec<SurveyStore>,
     leaders: u64,
-    max_store_down_ms: u64,
 }
 
 impl StoresFacts {
@@ -24,13 +22,11 @@ impl StoresFacts {
     pub fn ask(planner: &Planner, now: Time, ids: &[u64]) -> StoresFacts {
         let ids = || ids.iter().copied().map(StoreId);
         StoresFacts {
-            now,
             stores: ids().filter_map(|id| planner.survey_store(now, id)).collect(),
             leaders: ids()
                 .filter_map(|id| planner.store_summary(now, id))
                 .map(|store| store.leader_count)
                 .sum(),
-            max_store_down_ms: planner.config().max_store_down_time_ms,
         }
     }
 }
@@ -49,7 +45,7 @@ fn problem(store: &SurveyStore) -> Option<&'static str> {
 }
 
 pub fn explain(selector: &str, facts: &StoresFacts, health: &Health) -> Why {
-    let StoresFacts { now, stores, leaders, max_store_down_ms } = facts;
+    let StoresFacts { stores, leaders } = facts;
     let mut states: BTreeMap<&str, u64> = BTreeMap::new();
     for store in stores {
         *states.entry(problem(store).unwrap_or("healthy")).or_default() += 1;
@@ -67,17 +63,7 @@ pub fn explain(selector: &str, facts: &StoresFacts, health: &Health) -> Why {
         count(*leaders, "leader")
     )];
     lines.extend(checks().map(|check| check.summary.clone()));
-    let waiting = stores
-        .iter()
-        .filter(|it| it.status.health.problem() == Some(StoreProblem::Disconnected) && !it.status.is_held);
-    let when_due = waiting.map(|store| store.status.silent_since).min().map(|since| {
-        format!(
-            "PD starts to replace their replicas in {}",
-            duration(max_store_down_ms.saturating_sub(now.ms_since(since)))
-        )
-    });
-    // The status also knows whether PD will be able to replace them.
-    lines.extend(checks().find_map(|check| check.outlook.clone()).or(when_due));
+    lines.extend(checks().find_map(|check| check.outlook.clone()));
     let holds = health.holds.iter().filter(|hold| hold.stores.iter().any(is_selected));
     lines.extend(holds.map(|hold| {
         format!(

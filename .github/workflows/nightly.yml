@@ -25,6 +25,8 @@ jobs:
             run: make sim SEEDS=1000 ARGS="--sites --first $((GITHUB_RUN_NUMBER * 1000))"
           - name: seeds of recoveries
             run: make sim SEEDS=500 ARGS="--recovery --first $((GITHUB_RUN_NUMBER * 500))"
+          - name: incidents
+            run: make sim SEEDS=500 ARGS="--incidents --first $((GITHUB_RUN_NUMBER * 500))"
           - name: histories of the planner
             run: make one T=the_population ARGS="--ignored --nocapture"
           - name: fuzzing

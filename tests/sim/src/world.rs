@@ -119,6 +119,8 @@ impl World {
         let name = format!("{name}{number}");
         let drift =
             rand::random_range(-2 * DRIFT_PPM_MAX..=2 * DRIFT_PPM_MAX).clamp(-DRIFT_PPM_MAX, DRIFT_PPM_MAX);
+        // An incident is so long that the clocks would need NTP.
+        let drift = if self.plan.ingredients.is_empty() { drift } else { 0 };
         let host = Host::new(&name, Ipv4Addr::new(127, 0, network, number), drift);
         self.add_on(name, kind, host)
     }

@@ -48,6 +48,28 @@ fn stores_keep_their_data_when_a_survivor_continues() {
     holds("--seeds 1 --jobs 1 --recovery", &["recoveries", "store writes"]);
 }
 
+macro_rules! incidents {
+    ($($name:ident: $ingredients:literal => $code:literal,)*) => {$(
+        #[test]
+        fn $name() {
+            holds(concat!("--seeds 1 --incidents --with ", $ingredients), &["incidents", concat!("reports of ", $code)]);
+        }
+    )*};
+}
+
+incidents! {
+    incident_the_only_survivor_is_not_blamed: "two-members-lose-disks" => "NO_LEADER",
+    incident_a_restore_removes_no_replica: "group-is-lost" => "SCHEDULING_HALTED",
+    incident_stores_swap_their_addresses: "store-of-old-version,stores-swap-addresses" => "STORE_REJECTED",
+    incident_a_store_loses_its_disk: "store-loses-disk,repairs-off" => "REPLACEMENT_BLOCKED",
+    incident_a_store_has_wrong_labels: "store-with-wrong-labels,wrong-location-label" => "LABELS_MISSING",
+    incident_regions_of_a_lost_store_elect_no_leader: "regions-elect-no-leader" => "REGION_SILENT",
+    incident_a_drain_finds_only_full_disks: "disks-fill,drain" => "STORE_LOW_SPACE",
+    incident_a_new_store_takes_an_address: "store-at-taken-address,too-few-replicas" => "NO_REDUNDANCY",
+    incident_settings_are_mistyped: "wrong-cluster-version,long-down-time" => "CLUSTER_VERSION_AHEAD",
+    incident_dr_is_lost: "dr-stops,forgotten-barrier" => "DR_OUT_OF_SYNC",
+}
+
 macro_rules! drills {
     ($($name:ident: $drill:literal,)*) => {$(
         #[test]

@@ -7,7 +7,63 @@ use api::{Code, Health};
 use crate::report;
 
 /// Codes that no incident reaches, with the reason. Tests with real processes cover them.
-const OUT_OF_REACH: &[(&str, &[Code])] = &[];
+const OUT_OF_REACH: &[(&str, &[Code])] = &[
+    (
+        "needs TLS, encryption or a configuration file",
+        &[
+            Code::ClientsRejected,
+            Code::MemberCertificate,
+            Code::PlainTextAllowed,
+            Code::OpenAccess,
+            Code::EncryptionPartial,
+            Code::MemberConfig,
+            Code::BackupFailing,
+            Code::QuotaLow,
+            Code::QuotaExceeded,
+        ],
+    ),
+    (
+        "needs tikv/pd or another version",
+        &[
+            Code::HandedBack,
+            Code::SwitchBlocked,
+            Code::SwitchUnfinished,
+            Code::TwoEtcds,
+            Code::TikvPdInstalled,
+            Code::ShadowOutdated,
+            Code::MemberVersions,
+        ],
+    ),
+    (
+        "takes hours, or load that the model of TiKV lacks",
+        &[
+            Code::GcStalled,
+            Code::GcUnconfirmed,
+            Code::ResolvedTsStalled,
+            Code::StoreFilling,
+            Code::StoreSaturated,
+            Code::RegionPending,
+            Code::RegionLeftover,
+            Code::RegionCrowded,
+        ],
+    ),
+    (
+        "the drills and `--recovery` strike the members' network and disks",
+        &[
+            Code::SecondGroup,
+            Code::LeaderCutOff,
+            Code::NoTimestamps,
+            Code::DnsFailing,
+            Code::MemberWrongUrl,
+            Code::MemberLagging,
+            Code::LeaderTransferFailing,
+            Code::TimestampsPaused,
+            Code::TimestampsAhead,
+            Code::OneMembersView,
+        ],
+    ),
+    ("computing takes no simulated time", &[Code::PlannerStuck]),
+];
 
 pub fn note(health: &Health) {
     for check in &health.checks {

@@ -14,8 +14,13 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// The longest documented delay of a check, and time for a repair.
 const CURED_WITHIN: Duration = Duration::from_secs(35 * 60);
 /// These say that something has happened, and end by themselves after a documented time.
-const LINGERING: [Code; 4] =
-    [Code::StoreFlapping, Code::StoreSlow, Code::TimestampsPaused, Code::TimestampsAhead];
+const LINGERING: [Code; 5] = [
+    Code::StoreFlapping,
+    Code::StoreSlow,
+    Code::TimestampsPaused,
+    Code::TimestampsAhead,
+    Code::CallsUnserved,
+];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Harm {
@@ -74,10 +79,11 @@ fn harms(scene: &Scene) -> BTreeSet<Harm> {
         let has_defect = match it.defect {
             // PD has replaced the replica, or the store has none.
             Some(Defect::Damaged | Defect::CutFromStores) | None => false,
-            Some(Defect::OldLock) => regions().any(|region| region.leader == it.id),
             Some(_) => true,
         };
-        it.power == Power::On && is_staying(&it.id) && (it.is_rejected || has_defect)
+        it.power == Power::On
+            && is_staying(&it.id)
+            && (it.is_rejected || has_defect || it.version != store::STORE_VERSION)
     });
     let drains = scene.drained.borrow().clone().into_iter().map(|id| (id, scene.replicas_on(id)));
     let mistakes = scene.mistakes.borrow();

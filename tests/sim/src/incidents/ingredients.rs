@@ -46,7 +46,14 @@ pub enum Ingredient {
     WrongLocationLabel,
     StoreWithWrongLabels,
     StoreOfOldVersion,
+    StoreOfNewVersion,
+    NewerClient,
+    SettingWithoutEffect,
     TooManyReplicas,
+    TooFewReplicas,
+    StoreAtTakenAddress,
+    WrongClusterVersion,
+    LongDownTime,
     RuleWithTooFewStores,
     TinyStoreLimit,
     RepairsOff,
@@ -89,14 +96,26 @@ impl Ingredient {
                     | Self::StoreLosesDisk
                     | Self::RegionsElectNoLeader
                     | Self::DrainOfDeadStore
+                    | Self::LongDownTime
+                    | Self::TooFewReplicas
             )
         };
-        let needs_plain_rules =
-            matches!(other, Self::TooManyReplicas | Self::RuleWithTooFewStores | Self::GroupIsLost);
+        let needs_plain_rules = matches!(
+            other,
+            Self::SettingWithoutEffect
+                | Self::TooManyReplicas
+                | Self::TooFewReplicas
+                | Self::RuleWithTooFewStores
+                | Self::GroupIsLost
+        );
         !(self == other
             || has_other_layout
             || is_about_members(self) && is_about_members(other)
             || loses_data(self) && loses_data(other)
+            || (self, other) == (Self::TooFewReplicas, Self::TooManyReplicas)
+            || (self, other) == (Self::StoreAtTakenAddress, Self::StoresSwapAddresses)
+            // PD would know nothing about those Regions, so it could not name a store to restart.
+            || (self, other) == (Self::RegionsElectNoLeader, Self::GroupIsLost)
             || self == Self::DrStops && needs_plain_rules)
     }
 
@@ -158,7 +177,7 @@ impl Ingredient {
                 }
             }
             Self::StoreHasDefect => {
-                use Defect::{CutFromPd, CutFromStores, Damaged, Disk, Flaps, OldLock, Slow, WrongAddress};
+                use Defect::{CutFromPd, CutFromStores, Damaged, Disk, Flaps, Slow, WrongAddress};
                 let defect = one_of([
                     Disk(85),
                     Disk(97),
@@ -168,7 +187,6 @@ impl Ingredient {
                     Slow,
                     Damaged,
                     WrongAddress,
-                    OldLock,
                 ]);
                 scene.change(first()?.at, |it| {
                     it.defect = defect;
@@ -226,12 +244,27 @@ impl Ingredient {
             }
             Self::ScaleOut => drop(scene.add_machine(first()?.zone)),
             Self::HeldStop => {
-                scene.run(&format!("hold {} --for 4m --by owner", first()?.id)).await.ok()?;
+                let hold =
+                    json!({"stores": first()?.id.to_string(), "for_s": 240, "by": "owner"}).to_string();
+                let leader = scene.world.leader()?.0;
+                scene
+                    .world
+                    .exchange(leader, "POST /pd/api/v2/holds", &hold)
+                    .await
+                    .filter(|(status, _)| *status == 200)?;
                 set_power(first()?, Power::Off);
             }
 
             Self::WrongLocationLabel => {
-                let wrong = one_of(["az,host", "host", "zones,host", "zone,hots", "''"])?;
+                let wrong = one_of([
+                    "az,host",
+                    "host",
+                    "zones,host",
+                    "zone,hots",
+                    "host,zone",
+                    "zone,rack,host",
+                    "''",
+                ])?;
                 let set = |value: &str| format!("config set location-labels {value}");
                 err(scene, &set(wrong), &set("zone,host"), &["location-labels"], false).await?;
                 // This moves replicas, which can then share a zone.
@@ -253,9 +286,41 @@ impl Ingredient {
                 let at = scene.add_machine(first()?.zone);
                 scene.change(at, |it| it.version = "6.5.0");
             }
+            Self::StoreOfNewVersion => scene.change(first()?.at, |it| {
+                it.version = "9.1.0";
+                it.restart();
+            }),
+            Self::NewerClient => {
+                for _ in 0..20 {
+                    scene.world.exchange(scene.world.leader()?.0, "GET /pd/api/v1/next-year", "").await;
+                }
+            }
+            Self::SettingWithoutEffect => {
+                let set = |value: &str| format!("config set replication-mode {value}");
+                err(scene, &set("dr-auto-sync"), &set("majority"), &[], true).await?;
+            }
             Self::TooManyReplicas => {
                 let set = |count: usize| format!("config set max-replicas {count}");
                 err(scene, &set(11), &set(scene.replicas), &["max-replicas"], true).await?;
+            }
+            Self::TooFewReplicas => {
+                let set = |count: usize| format!("config set max-replicas {count}");
+                scene.fewest_replicas.set(2);
+                err(scene, &set(2), &set(scene.replicas), &["max-replicas"], true).await?;
+            }
+            Self::StoreAtTakenAddress => {
+                let (at, port) = (scene.add_machine(first()?.zone), first()?.port);
+                scene.change(at, |it| it.port = port);
+            }
+            Self::WrongClusterVersion => {
+                let set = |version: &str| format!("config set cluster-version {version}");
+                err(scene, &set("8.7.5"), &set(store::STORE_VERSION), &[], true).await?;
+                scene.change(first()?.at, Machine::restart);
+            }
+            Self::LongDownTime => {
+                let set = |time: &str| format!("config set max-store-down-time {time}");
+                err(scene, &set("720h"), &set("2m"), &["(max-store-down-time)"], false).await?;
+                set_power(first()?, Power::Gone);
             }
             Self::RuleWithTooFewStores => {
                 scene.run(&format!("store label {} disk=ssd", first()?.id)).await.ok()?;

@@ -8,8 +8,7 @@ use futures::channel::mpsc;
 use proto::metapb::{self, StoreLabel};
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{
-    AllocIdRequest, ErrorType, PutStoreRequest, RegionHeartbeatRequest, ReportMinResolvedTsRequest,
-    StoreHeartbeatRequest, StoreStats,
+    AllocIdRequest, ErrorType, PutStoreRequest, RegionHeartbeatRequest, StoreHeartbeatRequest, StoreStats,
 };
 use proto::replication_modepb::{DrAutoSyncState, StoreDrAutoSyncStatus};
 use tokio::net::TcpListener;
@@ -18,6 +17,7 @@ use tonic::transport::Channel;
 
 use super::scene::{Layout, Scene};
 use crate::report;
+use crate::site_stores::Region;
 
 const TICK: Duration = Duration::from_secs(2);
 const STORE_HEARTBEAT: Duration = Duration::from_secs(10);
@@ -46,7 +46,6 @@ pub enum Defect {
     Slow,
     Damaged,
     WrongAddress,
-    OldLock,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +77,7 @@ impl Machine {
             at,
             id: 0,
             unmounted: None,
-            port: 20_160 + at as u16,
+            port: port(at),
             zone,
             labels: labels(at, zone, layout),
             version: store::STORE_VERSION,
@@ -102,16 +101,30 @@ impl Machine {
         self.power == Power::On && !matches!(self.defect, Some(Defect::CutFromPd | Defect::Flaps))
     }
 
+    /// The defect affects only the replica of the first Region that it has had from the start.
+    pub fn has_damaged(&self, region: &Region) -> bool {
+        let is_original = |peer: &metapb::Peer| {
+            peer.store_id == self.id && peer.id > region.meta.id && peer.id < region.meta.id + 10
+        };
+        self.defect == Some(Defect::Damaged)
+            && region.meta.start_key.is_empty()
+            && region.meta.peers.iter().any(is_original)
+    }
+
     fn runs(&self) -> bool {
         let is_between_starts =
             self.defect == Some(Defect::Flaps) && sim_os::now().as_secs() / FLAP.as_secs() % 2 == 1;
         self.power == Power::On && !is_between_starts
     }
 
-    fn address(&self) -> String {
+    fn address(&self, scene: &Scene) -> String {
         let offset = if self.defect == Some(Defect::WrongAddress) { 1_000 } else { 0 };
-        format!("127.0.0.1:{}", self.port + offset)
+        format!("{}:{}", scene.world.clients.address(), self.port + offset)
     }
+}
+
+pub const fn port(at: usize) -> u16 {
+    20_160 + at as u16
 }
 
 pub fn labels(at: usize, zone: &str, layout: Layout) -> Vec<(String, String)> {
@@ -184,7 +197,7 @@ async fn process(scene: &Scene, at: usize, id: &mut u64) {
     let listen = async {
         loop {
             // After a swap, the other store may still have the port.
-            if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)).await {
+            if let Ok(listener) = TcpListener::bind((scene.world.clients.address(), port)).await {
                 while listener.accept().await.is_ok() {}
             }
             sleep(TICK).await;
@@ -221,7 +234,7 @@ async fn register(scene: &Scene, at: usize, started_s: u64) -> Option<bool> {
     let machine = scene.machines.borrow()[at].clone();
     let store = metapb::Store {
         id: machine.id,
-        address: machine.address(),
+        address: machine.address(scene),
         version: machine.version.into(),
         labels: machine.labels.into_iter().map(|(key, value)| StoreLabel { key, value }).collect(),
         start_timestamp: started_s.cast_signed(),
@@ -305,13 +318,8 @@ async fn heartbeat(
     let percent =
         if let Some(Defect::Disk(percent)) = machine.defect { percent } else { machine.used_percent };
     let foreign = CAPACITY / 100 * percent;
-    let damaged = scene
-        .model
-        .borrow()
-        .regions
-        .first()
-        .filter(|it| it.meta.peers.iter().any(|peer| peer.store_id == id))
-        .map(|it| it.meta.id);
+    let first = scene.model.borrow().regions.first().cloned();
+    let damaged = first.filter(|region| machine.has_damaged(region)).map(|region| region.meta.id);
     let stats = StoreStats {
         store_id: id,
         capacity: CAPACITY,
@@ -321,12 +329,12 @@ async fn heartbeat(
         region_count: regions as u32,
         start_time: started_s as u32,
         slow_score: if machine.defect == Some(Defect::Slow) { 100 } else { 1 },
-        damaged_regions_id: Vec::from_iter(damaged.filter(|_| machine.defect == Some(Defect::Damaged))),
+        damaged_regions_id: Vec::from_iter(damaged),
         ..Default::default()
     };
-    let state_id = scene.model.borrow().stores[&id].told.as_ref().map_or(0, |told| told.state_id);
+    let state_id = scene.model.borrow().stores.get(&id)?.told.as_ref().map_or(0, |told| told.state_id);
     let request = StoreHeartbeatRequest {
-        header: header.clone(),
+        header,
         stats: Some(stats),
         dr_autosync_status: Some(StoreDrAutoSyncStatus { state_id, ..Default::default() }),
         ..Default::default()
@@ -335,11 +343,6 @@ async fn heartbeat(
     if let Some(status) = response.replication_status {
         scene.model.borrow_mut().stores.get_mut(&id)?.told = status.dr_auto_sync;
     }
-
-    let age_h = if machine.defect == Some(Defect::OldLock) { 3 } else { 0 };
-    let resolved =
-        ReportMinResolvedTsRequest { header, store_id: id, min_resolved_ts: timestamp_hours_ago(age_h) };
-    pd.report_min_resolved_ts(resolved).await.ok()?;
     Some(response.header?.error.is_some_and(|error| error.r#type() == ErrorType::StoreTombstone))
 }
 

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use sim_os::{Crash, End};
@@ -105,12 +106,11 @@ impl Group {
         let (member, file) =
             (self.with_empty_disk(self.all()[0]), std::fs::read(SNAPSHOT).expect("a snapshot"));
         member.host.start(move || {
-            std::fs::write(SNAPSHOT, file).map_err(|error| error.to_string())?;
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-            let line = format!("snapshot restore {SNAPSHOT} --data-dir {DATA_DIR}");
-            let (output, code) = runtime.block_on(Box::pin(pd_ctl::output(&line)));
-            if code == 0 { Ok(()) } else { Err(output) }
+            // This is all that `pd-ctl snapshot restore` does.
+            let target = Path::new(DATA_DIR).join(api::RESTORED_FILE);
+            std::fs::create_dir(DATA_DIR)
+                .and_then(|()| std::fs::write(target, file))
+                .map_err(|error| error.to_string())
         });
         while member.host.is_running() {
             sleep(Duration::from_millis(100)).await;

@@ -150,7 +150,6 @@ impl Operator {
                 .machines_where(|it| it.id == id && it.power != Power::Gone || it.unmounted == Some(id))
                 .is_empty()
         };
-        let is_wrong = |it: &super::scene::Mistake| it.names.iter().any(|name| action.contains(name));
 
         if has("preview is right") {
             Box::pin(self.likes_preview()).await
@@ -158,20 +157,27 @@ impl Operator {
             2 * scene.group.with_state().len() <= scene.world.plan.members && !scene.group.was_recovered.get()
         } else if action.contains("member delete") {
             !scene.group.with_state().iter().any(|member| action.ends_with(&member.name))
-        } else if action.contains("remove-failed-stores") {
-            action.split([' ', ',']).filter_map(|word| word.parse().ok()).all(is_lost)
+        } else if action.contains("unsafe recovery") {
+            // No incident loses a majority for good.
+            false
         } else if has("data is lost for good") || has("will not return") {
             store.is_some_and(is_lost)
-        } else if has("has this label") || has("have this label") {
-            !scene.mistakes.borrow().iter().any(is_wrong)
-        } else if ["no tool", "you do not need", "no longer", "not on purpose", "can take the load"]
-            .into_iter()
-            .any(has)
-        {
+        } else if has("stays away") || has("stay away") {
+            !scene.machines_where(|it| it.power == Power::Gone).is_empty()
+        } else if has("election") {
+            scene.model.borrow().regions.iter().any(|region| region.is_hung)
+        } else if ["no tool", "you do not need", "no longer", "still exists"].into_iter().any(has) {
             true
-        } else if ["is planned", "you accept", "is private", "snapshots are lost", "want to keep"]
-            .into_iter()
-            .any(has)
+        } else if [
+            "is planned",
+            "you accept",
+            "is private",
+            "snapshots are lost",
+            "want to keep",
+            "should have this label",
+        ]
+        .into_iter()
+        .any(has)
         {
             false
         } else {
@@ -186,7 +192,7 @@ impl Operator {
         if is_alarming && self.scene.group.was_recovered.get() {
             self.run(&format!("config set max-replicas {}", self.scene.replicas)).await;
         }
-        !is_alarming
+        !is_alarming && !preview.contains("incomplete")
     }
 
     /// Takes a step that is given in words.
@@ -201,7 +207,10 @@ impl Operator {
         } else if action.starts_with("restart store") && self.is_due(action) {
             let named = numbers(action).take(1).filter_map(|id| scene.machine(id));
             named.for_each(|machine| scene.change(machine.at, Machine::restart));
-        } else if action.starts_with("add a store") {
+        } else if action.starts_with("add a store")
+            || action.ends_with("or add a store")
+                && scene.machines_where(|it| matches!(it.defect, Some(Defect::Disk(_)))).is_empty()
+        {
             self.add_store();
         }
     }
@@ -262,16 +271,21 @@ impl Operator {
                 Some(Defect::CutFromStores) => has(Code::PeerDown),
                 Some(Defect::Flaps) => has(Code::StoreFlapping),
                 Some(Defect::Slow) => has(Code::StoreSlow),
-                Some(Defect::Damaged) => has(Code::StoreDamaged),
                 Some(Defect::WrongAddress) => has(Code::StoreUnreachable) || has(Code::PeerDown),
-                Some(Defect::OldLock) => has(Code::ResolvedTsStalled),
-                None => false,
+                Some(Defect::Damaged) | None => false,
             };
             scene.change(machine.at, |it| {
                 let before = it.clone();
                 it.id = it.unmounted.take().unwrap_or(it.id);
-                if it.is_rejected && text.contains("version") {
+                if it.is_rejected && text.contains("version") || has(Code::StoreUntested) {
                     it.version = store::STORE_VERSION;
+                }
+                if it.is_rejected
+                    && has(Code::StoreRejected)
+                    && text.contains("is the address of")
+                    && it.starts == 0
+                {
+                    it.port = machines::port(it.at);
                 }
                 if it.is_rejected && text.contains("label") {
                     it.labels = machines::labels(it.at, it.zone, scene.layout);

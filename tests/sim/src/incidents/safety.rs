@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::machines::{Machine, Power};
+use super::machines::{Defect, Machine, Power};
 use super::scene::Scene;
 use crate::report::check;
 
@@ -16,18 +16,25 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 pub async fn check_copies(scene: &Scene) {
     let mut before = BTreeMap::new();
     loop {
-        let has_data = |store: &u64| {
-            let has_it =
-                |it: &Machine| it.id == *store && it.power != Power::Gone || it.unmounted == Some(*store);
-            !scene.machines_where(has_it).is_empty()
-        };
         for region in &scene.model.borrow().regions {
+            let has_data = |store: &u64| {
+                let may_be_damaged =
+                    |it: &Machine| it.defect == Some(Defect::Damaged) && region.meta.start_key.is_empty();
+                let has_it = |it: &Machine| {
+                    it.id == *store && it.power != Power::Gone && !may_be_damaged(it)
+                        || it.unmounted == Some(*store)
+                };
+                !scene.machines_where(has_it).is_empty()
+            };
             let voters = Vec::from_iter(region.voters());
             let earlier: Vec<u64> = before.insert(region.meta.id, voters.clone()).unwrap_or_default();
             let [had, has] =
                 [&earlier, &voters].map(|stores| stores.iter().filter(|id| has_data(id)).count());
             let id = region.meta.id;
-            check!(has >= had.min(scene.replicas), "region {id} has gone from {earlier:?} to {voters:?}");
+            check!(
+                has >= had.min(scene.fewest_replicas.get()),
+                "region {id} has gone from {earlier:?} to {voters:?}"
+            );
         }
         sleep(Duration::from_secs(1)).await;
     }

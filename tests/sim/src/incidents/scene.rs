@@ -46,6 +46,8 @@ pub struct Scene {
     pub layout: Layout,
     /// The number of replicas that the owner wants.
     pub replicas: usize,
+    /// The lowest number that they have asked for, even by mistake.
+    pub fewest_replicas: Cell<usize>,
     pub model: RefCell<Model>,
     pub machines: RefCell<Vec<Machine>>,
     pub group: Group,
@@ -127,6 +129,7 @@ impl Scene {
             world,
             layout,
             replicas,
+            fewest_replicas: replicas.into(),
             model: RefCell::new(Model { stores: [].into(), regions: Vec::new() }),
             machines: RefCell::default(),
             group: Group::new(world),

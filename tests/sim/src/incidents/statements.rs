@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::{Check, Code, EventKind, EventList};
 
-use super::machines::Machine;
+use super::machines::{Defect, Machine};
 use super::scene::{Scene, Status};
 use crate::report::{self, check};
 
@@ -13,6 +13,8 @@ use crate::report::{self, check};
 const SETTLED: Duration = Duration::from_secs(45);
 /// Promised work may begin or end this much later.
 const SLACK: Duration = Duration::from_secs(90);
+/// Moves that began before a store failed can still take this many replicas from it.
+const MOVES_IN_FLIGHT: usize = 2;
 /// Work may take this many times as long as estimated.
 const ESTIMATE_FACTOR: u32 = 3;
 
@@ -53,17 +55,19 @@ impl Claims {
                 let left = scene.replicas_on(*store);
                 let (_, had) = *self.repairs.entry(*store).or_insert((now + wait, left));
                 check!(
-                    left >= had || wait < SETTLED,
+                    left + MOVES_IN_FLIGHT >= had || wait < SETTLED,
                     "the repair of store {store} has already begun:\n{text}"
                 );
             }
             report::checked("promises of a repair", 1);
         }
+        self.repairs.retain(|store, _| {
+            !scene.machine(*store).is_some_and(|it| it.is_registered && it.defect != Some(Defect::CutFromPd))
+        });
         for (store, (due, had)) in &self.repairs {
-            let is_back = scene.model.borrow().stores[store].is_up;
             let has_begun = *had == 0 || scene.replicas_on(*store) < *had;
             check!(
-                has_begun || is_back || now < *due + SLACK,
+                has_begun || now < *due + SLACK,
                 "the promised repair of store {store} never began:\n{text}"
             );
         }
@@ -94,23 +98,31 @@ impl Claims {
 fn span(text: &str) -> Duration {
     let words = Vec::from_iter(text.split([' ', ';', ',']));
     let part = |pair: &[&str]| {
-        let unit =
-            [("s", 1), ("m", 60), ("h", 3_600)].into_iter().find(|(unit, _)| pair.get(1) == Some(unit))?;
+        let unit = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)]
+            .into_iter()
+            .find(|(unit, _)| pair.get(1) == Some(unit))?;
         Some(pair[0].parse::<u64>().ok()? * unit.1)
     };
     Duration::from_secs(words.chunks(2).map_while(part).sum())
 }
 
 fn check_who_is_down(scene: &Scene, check: &Check, status: &Status) {
-    let says_down = ["is down", "are down", "is disconnected", "are disconnected"]
+    let says_down = ["is down", "are down", "is disconnected", "are disconnected", "is connected"]
         .iter()
         .any(|it| check.headline.contains(it));
     let blamed = match check.cause.as_ref().and_then(|cause| cause.subject.as_ref()) {
         Some(api::Subject::Store(id)) => vec![*id],
-        _ if check.headline.starts_with("All stores") => {
+        _ if ["All stores", "No store"].iter().any(|it| check.headline.starts_with(it)) => {
             scene.machines_where(|_| true).iter().map(|it| it.id).collect()
         }
-        _ => check.stores.clone(),
+        _ => {
+            let is_there = |it: &Machine| check.location.as_ref().is_none_or(|place| place.contains(it.zone));
+            scene
+                .machines_where(|it| check.stores.contains(&it.id) && is_there(it))
+                .iter()
+                .map(|it| it.id)
+                .collect()
+        }
     };
     for store in blamed.into_iter().filter(|_| says_down) {
         let is_calling = scene.machine(store).as_ref().is_some_and(Machine::calls_pd);
@@ -144,7 +156,7 @@ async fn check_members(scene: &Scene) {
 
 /// A new store makes PD remove no replica for good.
 async fn check_preview(scene: &Scene) {
-    let has_surplus = scene.model.borrow().regions.iter().any(|it| it.voters().count() > scene.replicas + 1);
+    let has_surplus = scene.model.borrow().regions.iter().any(|it| it.voters().count() > scene.replicas);
     let is_as_meant = scene.mistakes.borrow().is_empty() && !scene.group.was_recovered.get();
     let (preview, _) = scene.ctl("plan join").await;
     check!(

@@ -345,7 +345,7 @@ mod tests {
         let reported = "the drain of stores 1 and 2 is stuck with 40 replicas left: scheduling is halted";
         assert_eq!(check.summary, format!("{reported}{BEFORE_RESUMING}"));
         assert_eq!(check.cause, Some(CheckCause { code: Code::SchedulingHalted, subject: None }));
-        assert_eq!(check.next.last().unwrap(), "pd-ctl config set halt-scheduling false");
+        assert!(check.steps.contains(&steps::resume_scheduling()[1]), "{:?}", check.next);
     }
 
     #[test]

@@ -208,7 +208,7 @@ fn a_store_whose_stream_has_closed_is_disconnected_once_it_misses_a_heartbeat() 
     assert!(why.lines[0].text.starts_with("store 3 has closed its heartbeat stream"), "{:?}", why.lines);
     let why = store_why(&planner, Time(74_000), 3);
     assert_eq!(why.store.unwrap().liveness, "Disconnected");
-    assert!(why.lines[0].text.starts_with("store 3 has sent no heartbeat for 16 s;"), "{:?}", why.lines);
+    assert!(why.lines[0].text.starts_with("store 3 has sent no heartbeat for 16 s"), "{:?}", why.lines);
 }
 
 #[test]
@@ -265,7 +265,10 @@ fn without_a_majority_why_says_what_helps() {
     assert!(!format!("{why:?}").contains("replaced after"), "{why:?}");
     assert_eq!(why.next[..2], ["pd-ctl why store 2", "pd-ctl why store 3"]);
     let why = store_why(&planner, now, 2);
-    assert!(why.lines[0].text.contains("still have a quorum"), "{:?}", why.lines);
+    assert_eq!(
+        why.lines[0].text, "store 2 has sent no heartbeat for 1 m",
+        "only the status promises a repair"
+    );
     assert_eq!(why.lines.len(), 1, "reported once: {:?}", why.lines);
 }
 

@@ -63,7 +63,7 @@ incidents! {
     incident_stores_swap_their_addresses: "store-of-old-version,stores-swap-addresses" => "STORE_REJECTED",
     incident_a_store_loses_its_disk: "store-loses-disk,repairs-off" => "REPLACEMENT_BLOCKED",
     incident_a_store_has_wrong_labels: "store-with-wrong-labels,wrong-location-label" => "LABELS_MISSING",
-    incident_regions_of_a_lost_store_elect_no_leader: "regions-elect-no-leader" => "REGION_SILENT",
+    incident_regions_of_a_lost_store_elect_no_leader: "regions-elect-no-leader" => "STORE_DOWN",
     incident_a_drain_finds_only_full_disks: "disks-fill,drain" => "STORE_LOW_SPACE",
     incident_a_new_store_takes_an_address: "store-at-taken-address,too-few-replicas" => "NO_REDUNDANCY",
     incident_settings_are_mistyped: "wrong-cluster-version,long-down-time" => "CLUSTER_VERSION_AHEAD",

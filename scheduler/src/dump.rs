@@ -36,11 +36,8 @@ impl DumpedInput {
     pub fn all(config: Config, rules: &PlacementRules, labels: &RegionLabels) -> [DumpedInput; 3] {
         [
             DumpedInput::Config(Box::new(config)),
-            DumpedInput::Rules(
-                rules.rules().into_iter().cloned().collect(),
-                rules.groups().cloned().collect(),
-            ),
-            DumpedInput::Labels(labels.rules().cloned().collect()),
+            DumpedInput::Rules(rules.rules(), rules.groups()),
+            DumpedInput::Labels(labels.rules()),
         ]
     }
 }

@@ -90,8 +90,9 @@ pub use recovery::{
 pub use refusal::{Refusal, RefusalKind};
 pub use region_index::{RegionIndex, RegionLoader};
 pub use rules::{
-    AffinityGroup, ConstraintOp, LabelConstraint, LabelRule, LabelsOverlap, PlacementRule, PlacementRules,
-    RegionLabel, RegionLabels, RuleError, RuleGroup, RuleName, RulesChange, differences,
+    AffinityGroup, CompactLabelRule, CompactRule, ConstraintOp, LabelConstraint, LabelRule, LabelsOverlap,
+    PlacementRule, PlacementRules, RankedRule, RegionLabel, RegionLabels, RuleContents, RuleError, RuleGroup,
+    RuleName, differences,
 };
 pub use schedulers::MergeObstacle;
 pub use serving::{

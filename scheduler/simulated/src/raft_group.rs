@@ -151,7 +151,7 @@ impl SimCluster {
         let first = [&meta.start_key[..], &[0]].concat();
         let rules = self.planner.rules().applied_to(&meta.start_key, &first).unwrap_or_default();
         let voters = rules.iter().filter(|rule| rule.role != TargetRole::Learner);
-        let count = |rule: &&PlacementRule| usize::try_from(rule.count).unwrap();
+        let count = |rule: &PlacementRule| usize::try_from(rule.count).unwrap();
         let copies = voters.clone().filter(|rule| !rule.is_witness).map(count).sum();
         match voters.map(count).sum() {
             0 => (self.planner.config().max_replicas, self.planner.config().max_replicas),

@@ -312,18 +312,11 @@ impl Basis {
             return;
         }
         let Some(ranges) = cluster.rules.reassigned_since(&self.rules) else { return };
-        for range in ranges.iter().filter(|range| !range.is_point()) {
-            let mut next = Some(range.start_key.clone());
-            while let Some(key) = next.filter(|key| range.end_key.is_empty() || *key < range.end_key) {
-                let (slots, behind) = cluster.index.page_from(&key);
-                self.reassigned += slots.len() as u64;
-                if !is_close(self.regions + self.reassigned, self.regions) {
-                    return;
-                }
-                next = behind;
-            }
+        let limit = usize::try_from(self.regions / 100).unwrap_or(usize::MAX);
+        self.reassigned += cluster.index.count_up_to(ranges, limit) as u64;
+        if is_close(self.regions + self.reassigned, self.regions) {
+            self.rules = Arc::clone(&cluster.rules);
         }
-        self.rules = Arc::clone(&cluster.rules);
     }
 
     /// True when the targets of the other basis, which `target_kib` returns, still apply.

@@ -8,7 +8,7 @@ use crate::config::KeyRange;
 use crate::index::{ListRole, Slot};
 use crate::model::{RegionId, StoreId, StoreState, Time};
 use crate::refusal::Refusal;
-use crate::rules::{AffinityGroup, LabelRule};
+use crate::rules::{AffinityGroup, CompactLabelRule};
 
 /// A group waits this long for a store that does not work, in ms. Then the balance may move its Regions, and
 /// the group gets other stores.
@@ -106,24 +106,24 @@ impl Cluster {
 
     /// The affinity group of a Region with this key range.
     pub fn affinity_group(&self, range: &KeyRange) -> Option<&AffinityGroup> {
-        self.group_rule(range)?.affinity.as_ref()
+        self.group_rule(range)?.affinity.as_deref()
     }
 
-    fn group_rule(&self, range: &KeyRange) -> Option<&LabelRule> {
+    fn group_rule(&self, range: &KeyRange) -> Option<&CompactLabelRule> {
         if self.uses_groups() { self.labels.group_rule(range) } else { None }
     }
 
     /// Checks that no affinity group keeps a Region with this key range on its stores. The error is
     /// `LabelForbids`.
     pub fn check_affinity(&self, region: RegionId, range: &KeyRange) -> Result<(), Refusal> {
-        let keeps = |rule: &&LabelRule| {
+        let keeps = |rule: &&CompactLabelRule| {
             let stores = rule.affinity.as_ref().map_or(&[][..], |group| &group.stores);
             self.availability(stores) != Availability::Expired
         };
         match self.group_rule(range).filter(keeps) {
             Some(rule) => {
                 let effect = "affinity_group, so it stays on the stores of this group";
-                Err(Refusal::LabelForbids { region, rule: rule.id.clone(), effect })
+                Err(Refusal::LabelForbids { region, rule: (*rule.id).to_owned(), effect })
             }
             None => Ok(()),
         }
@@ -143,7 +143,7 @@ mod tests {
     use crate::cluster::test_cluster;
     use crate::index::report;
     use crate::model::StoreMeta;
-    use crate::rules::RegionLabels;
+    use crate::rules::{LabelRule, RegionLabels};
 
     const STORES: [StoreId; 3] = [StoreId(1), StoreId(2), StoreId(3)];
 

@@ -293,8 +293,8 @@ impl Cluster {
     pub fn split_keys(&self, start_key: &[u8], end_key: &[u8], count: usize) -> Vec<Bytes> {
         let of_rules = self.rules.written().split_keys(start_key, end_key).take(count);
         let of_labels = self.labels.split_keys(start_key, end_key).take(count);
-        let all: BTreeSet<&Bytes> = of_rules.chain(of_labels).collect();
-        all.into_iter().take(count).cloned().collect()
+        let all: BTreeSet<&[u8]> = of_rules.chain(of_labels).collect();
+        all.into_iter().take(count).map(Bytes::copy_from_slice).collect()
     }
 
     /// Notes the writes of a hot Region. For all others, this costs only a comparison.

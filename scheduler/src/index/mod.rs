@@ -348,6 +348,25 @@ impl Index {
         (slots, (!end.is_empty()).then(|| bytes::Bytes::copy_from_slice(end)))
     }
 
+    /// The number of Regions with keys in these ranges. It may stop counting once it has exceeded `limit`.
+    pub fn count_up_to(&self, ranges: impl IntoIterator<Item = KeyRange>, limit: usize) -> usize {
+        let mut count = 0;
+        for range in ranges.into_iter().filter(|range| !range.is_point()) {
+            let is_inside = |key: &bytes::Bytes| range.end_key.is_empty() || *key < range.end_key;
+            let mut next = Some(range.start_key.clone());
+            while let Some(key) = next.filter(is_inside) {
+                let (slots, behind) = self.page_from(&key);
+                // Even keys without a Region count, so that the limit also bounds the number of ranges.
+                count += slots.partition_point(|slot| is_inside(&self.start_key(*slot))).max(1);
+                if count > limit {
+                    return count;
+                }
+                next = behind;
+            }
+        }
+        count
+    }
+
     /// Like [`Index::page_from`], but for the Regions whose start key lies in a group of adjacent keys, such
     /// as a table. Also returns the size of the page, as a measure of the work. The key is empty at the end.
     pub fn grouped_page_from<G: Copy + PartialEq>(

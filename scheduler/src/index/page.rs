@@ -207,18 +207,19 @@ impl Page {
         self.roles[peers.clone()].iter().all(|role| is_voter(*role)).then(|| &self.stores[peers])
     }
 
-    /// The rule list of each of these entries. It searches the rules once per border, not once per Region.
+    /// The rule list of each of these entries. It searches the rules once, not once per Region.
     pub fn rule_lists<'a>(
         &'a self,
         rules: &'a ResolvedRules,
         entries: std::ops::Range<usize>,
     ) -> impl Iterator<Item = ListNo> {
         let start = self.start_key(0);
-        let mut borders = rules.written().split_keys(&start, self.end_key()).peekable();
+        let mut borders = rules.written().lists_within(&start, self.end_key()).peekable();
         let mut list = rules.list_no(&start);
         entries.map(move |at| {
-            while let Some(border) = borders.next_if(|border| self.compare_start(at, border).is_ge()) {
-                list = rules.list_no(border);
+            while let Some((_, next)) = borders.next_if(|(border, _)| self.compare_start(at, border).is_ge())
+            {
+                list = next;
             }
             list
         })

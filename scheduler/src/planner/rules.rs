@@ -20,8 +20,8 @@ impl Planner {
     pub fn handle_rules(&mut self, now: Time, rules: PlacementRules) {
         let changed = rules.changed_since(self.rules());
         if self.control.cluster.replace_rules(Arc::new(rules)) {
+            self.replan_if_many(now, changed.iter().cloned());
             self.sweep.check_first(changed);
-            self.replan(now);
         }
     }
 
@@ -29,15 +29,24 @@ impl Planner {
     /// with the label `schedule=deny` alone, and Regions of an affinity group move to its stores. The caller
     /// leaves out labels whose time is over.
     pub fn handle_labels(&mut self, now: Time, labels: Arc<RegionLabels>) {
-        let cluster = &mut self.control.cluster;
-        if *cluster.labels == *labels {
-            return;
+        let old = std::mem::replace(&mut self.control.cluster.labels, Arc::clone(&labels));
+        let at = |key: Bytes| KeyRange { start_key: key.clone(), end_key: key };
+        let borders = labels.new_borders(&old).take(CHANGED_MAX + 1).map(Bytes::copy_from_slice);
+        self.sweep.check_first(borders.map(at).collect());
+        if !labels.has_same_groups(&old) {
+            self.schedulers.handle_affinity_groups();
         }
-        let at = |key: &Bytes| KeyRange { start_key: key.clone(), end_key: key.clone() };
-        let changed = labels.new_borders(&cluster.labels).take(CHANGED_MAX + 1).map(at).collect();
-        cluster.labels = labels;
-        self.sweep.check_first(changed);
-        self.replan(now);
+        self.replan_if_many(now, labels.changed_since(&old));
+    }
+
+    /// Drops all plans if more than 1 % of the Regions have got other rules, or more than the sweep checks first.
+    /// After a smaller change the plans are still good, because each move is checked when it starts.
+    fn replan_if_many(&mut self, now: Time, changed: impl Iterator<Item = KeyRange>) {
+        let index = &self.control.cluster.index;
+        let limit = (index.len() / 100).min(CHANGED_MAX);
+        if index.count_up_to(changed, limit) > limit {
+            self.replan(now);
+        }
     }
 
     /// The present placement rules.

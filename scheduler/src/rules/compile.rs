@@ -6,11 +6,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use imbl::OrdMap;
 
 use super::lists::{ListId, RuleLists};
-use super::segments::{Segments, Span};
-use super::{ListNo, PlacementRule, RuleContent, RuleError, RuleGroup, RuleName, differences};
+use super::segments::{Key, Segments, Span};
+use super::{
+    CompactRule, ListNo, PlacementRule, RuleContent, RuleContents, RuleError, RuleGroup, RuleName,
+    differences,
+};
 use crate::config::KeyRange;
 use crate::operator::TargetRole;
 
@@ -18,39 +20,27 @@ use crate::operator::TargetRole;
 /// them all.
 const COMPARED_MAX: usize = 1_024;
 
-/// All placement rules of a cluster. Without rules, which is the default, the planner uses the rule that
-/// follows from `max-replicas`, `location-labels` and `isolation-level`. A copy is cheap.
+/// All placement rules of a cluster, by their keys. Without rules, which is the default, the planner uses the
+/// rule that follows from `max-replicas`, `location-labels` and `isolation-level`. A copy is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct PlacementRules {
-    rules: OrdMap<RuleName, Arc<RankedRule>>,
-    /// Only groups with an index or an override.
-    groups: OrdMap<String, RuleGroup>,
     /// tikv/pd accepts rules that begin after the first key, and then leaves the Regions before them alone.
     /// Here, those have the configured rule.
-    segments: Segments<Arc<RankedRule>, ListId>,
+    segments: Segments<RankedRule, ListId>,
     lists: RuleLists,
-}
-
-/// A change of placement rules.
-#[derive(Clone, Debug, Default)]
-pub struct RulesChange {
-    pub deleted: Vec<RuleName>,
-    /// These rules are added after the deletions, and replace those with the same names.
-    pub set: Vec<PlacementRule>,
-    /// The new index and override of groups, which need not have rules.
-    pub groups: Vec<RuleGroup>,
+    len: usize,
 }
 
 /// A rule with the settings of its group.
-#[derive(Debug, PartialEq, Eq)]
-struct RankedRule {
-    rule: PlacementRule,
-    group_index: i64,
-    group_overrides: bool,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RankedRule {
+    pub rule: Arc<CompactRule>,
+    pub group_index: i64,
+    pub group_overrides: bool,
 }
 
-impl Span for Arc<RankedRule> {
-    fn keys(&self) -> (&Bytes, &Bytes) {
+impl Span for RankedRule {
+    fn keys(&self) -> (&Key, &Key) {
         (&self.rule.start_key, &self.rule.end_key)
     }
 
@@ -60,15 +50,18 @@ impl Span for Arc<RankedRule> {
 }
 
 impl RankedRule {
-    fn rank(&self) -> (i64, &str, i64, &str) {
-        (self.group_index, &self.rule.group_id, self.rule.index, &self.rule.id)
+    /// The rules of a key apply in this order.
+    #[must_use]
+    pub fn rank(&self) -> (i64, &str, i64, &str) {
+        (self.group_index, &self.rule.name.group_id, self.rule.index, &self.rule.name.id)
     }
 }
 
-/// Everything else follows from the rules and groups.
+/// The IDs of the lists do not count, because they depend on the order of the changes.
 impl PartialEq for PlacementRules {
     fn eq(&self, other: &Self) -> bool {
-        self.rules == other.rules && self.groups == other.groups
+        let mut differing = differences(self.segments.by_start(), other.segments.by_start());
+        differing.all(|(_, one, other)| one.map(|it| &it.spans) == other.map(|it| &it.spans))
     }
 }
 
@@ -82,102 +75,92 @@ impl PlacementRules {
     /// [`Planner::check_rule`](crate::Planner::check_rule) and, for the keys of TiDB,
     /// [`KeyRange::check_encoding`].
     pub fn new(rules: Vec<PlacementRule>, groups: Vec<RuleGroup>) -> Result<PlacementRules, RuleError> {
-        PlacementRules::default().changed(RulesChange { deleted: Vec::new(), set: rules, groups })
+        let groups: BTreeMap<&str, &RuleGroup> =
+            groups.iter().map(|group| (group.id.as_str(), group)).collect();
+        let (mut contents, mut ranked) = (RuleContents::default(), BTreeMap::new());
+        for rule in rules {
+            let group = groups.get(rule.group_id.as_str());
+            let (group_index, group_overrides) = group.map_or((0, false), |it| (it.index, it.is_override));
+            let (name, rule) = (rule.name(), contents.compact(rule)?);
+            if ranked.insert(name.clone(), RankedRule { rule, group_index, group_overrides }).is_some() {
+                return Err(RuleError::Twice(name));
+            }
+        }
+        PlacementRules::default().changed(Vec::new(), ranked.into_values().collect())
     }
 
-    /// The rules after a change. Only the segments that the changed rules cover are compiled again.
-    pub fn changed(&self, change: RulesChange) -> Result<PlacementRules, RuleError> {
-        let (rules, groups) = self.edited(change)?;
-        if rules.is_empty() {
+    /// The rules without those in `removed`, which must be among them, and with those in `added`, whose names
+    /// must then be free. Only the segments that these rules cover are compiled again.
+    pub fn changed(
+        &self,
+        removed: Vec<RankedRule>,
+        added: Vec<RankedRule>,
+    ) -> Result<PlacementRules, RuleError> {
+        let len = self.len + added.len() - removed.len();
+        if len == 0 {
             return Err(RuleError::NoRule);
         }
-        let (mut removed, mut added) = (Vec::new(), Vec::new());
-        for (_, old, new) in differences(&self.rules, &rules) {
-            removed.extend(old.cloned());
-            added.extend(new.cloned());
-        }
         let mut lists = self.lists.edit();
-        let Ok(segments) = self.segments.changed(removed, added, |spans| {
-            let content = applied(spans).into_iter().map(|ranked| RuleContent::of(&ranked.rule));
+        let Ok(segments) = self.segments.changed(removed, added, |_, _, spans| {
+            let content = applied(spans).into_iter().map(|ranked| Arc::clone(&ranked.rule.content));
             Ok::<_, Infallible>(lists.id_of(content.collect()))
         });
         for (key, old, new) in differences(self.segments.by_start(), segments.by_start()) {
             if let Some(new) = new
                 && let Err(problem) = check(lists.content(new.value))
             {
-                let end_key = segments.after(key).next().map_or_else(Bytes::new, |(key, _)| key.clone());
-                let rules = applied(&new.spans).iter().map(|ranked| ranked.rule.name()).collect();
-                return Err(RuleError::Range { start_key: key.clone(), end_key, problem, rules });
+                let (start_key, end_key) = (Bytes::copy_from_slice(key), segments.shared_end(&segments, key));
+                let rules =
+                    applied(&new.spans).iter().map(|ranked| RuleName::clone(&ranked.rule.name)).collect();
+                return Err(RuleError::Range { start_key, end_key, problem, rules });
             }
             lists.move_segment(key, old.map(|old| old.value), new.map(|new| new.value));
         }
-        Ok(PlacementRules { rules, groups, segments, lists: lists.finish() })
-    }
-
-    fn edited(&self, change: RulesChange) -> Result<Edited, RuleError> {
-        let (mut rules, mut groups) = (self.rules.clone(), self.groups.clone());
-        for name in &change.deleted {
-            rules.remove(name);
-        }
-        change.set.iter().try_for_each(PlacementRule::check)?;
-        let mut set = BTreeMap::new();
-        for rule in change.set {
-            if let Some(twice) = set.insert(rule.name(), rule) {
-                return Err(RuleError::Twice(twice.name()));
-            }
-        }
-        for group in change.groups {
-            let first = RuleName { group_id: group.id.clone(), id: String::new() };
-            for (name, ranked) in rules.range(first..).take_while(|(name, _)| name.group_id == group.id) {
-                set.entry(name.clone()).or_insert_with(|| ranked.rule.clone());
-            }
-            if group.index == 0 && !group.is_override {
-                groups.remove(&group.id);
-            } else {
-                groups.insert(group.id.clone(), group);
-            }
-        }
-        for (name, rule) in set {
-            let group = groups.get(&rule.group_id);
-            let (group_index, group_overrides) = group.map_or((0, false), |it| (it.index, it.is_override));
-            rules.insert(name, Arc::new(RankedRule { rule, group_index, group_overrides }));
-        }
-        Ok((rules, groups))
+        Ok(PlacementRules { segments, lists: lists.finish(), len })
     }
 
     /// All rules, in the order in which they apply.
     #[must_use]
-    pub fn rules(&self) -> Vec<&PlacementRule> {
-        self.rules_where(|_| true)
-    }
-
-    /// The wanted rules, in the order in which they apply.
-    pub fn rules_where(&self, is_wanted: impl Fn(&PlacementRule) -> bool) -> Vec<&PlacementRule> {
-        let mut all: Vec<_> = self.rules.values().filter(|ranked| is_wanted(&ranked.rule)).collect();
+    pub fn rules(&self) -> Vec<PlacementRule> {
+        let mut all: Vec<&RankedRule> = self.ranked().collect();
         all.sort_by_key(|ranked| ranked.rank());
-        all.into_iter().map(|ranked| &ranked.rule).collect()
+        all.into_iter().map(|ranked| ranked.rule.to_rule()).collect()
     }
 
-    /// The groups with an index or an override.
-    pub fn groups(&self) -> impl Iterator<Item = &RuleGroup> {
-        self.groups.values()
+    /// All rules, in the order of their start keys.
+    pub fn ranked(&self) -> impl Iterator<Item = &RankedRule> {
+        self.segments.spans()
+    }
+
+    /// The groups of the rules that have an index or an override.
+    #[must_use]
+    pub fn groups(&self) -> Vec<RuleGroup> {
+        let special = self.ranked().filter(|ranked| ranked.group_index != 0 || ranked.group_overrides);
+        let by_id: BTreeMap<&String, &RankedRule> = special.map(|it| (&it.rule.name.group_id, it)).collect();
+        let group = |(id, of): (&String, &RankedRule)| RuleGroup {
+            id: id.clone(),
+            index: of.group_index,
+            is_override: of.group_overrides,
+        };
+        by_id.into_iter().map(group).collect()
     }
 
     #[must_use]
     pub fn len(&self) -> usize {
-        self.rules.len()
+        self.len
     }
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.rules.is_empty()
+        self.len == 0
     }
 
     /// The rules that apply to a key range, after overrides. None when the range has several rule lists, so
     /// that a Region with this range has to be split first.
     #[must_use]
-    pub fn applied_to(&self, start_key: &[u8], end_key: &[u8]) -> Option<Vec<&PlacementRule>> {
-        (!self.crosses(start_key, end_key)).then(|| self.applied_at(start_key).collect())
+    pub fn applied_to(&self, start_key: &[u8], end_key: &[u8]) -> Option<Vec<PlacementRule>> {
+        (!self.crosses(start_key, end_key))
+            .then(|| self.applied_at(start_key).map(CompactRule::to_rule).collect())
     }
 
     /// The keys inside the range, after its start, where other rules begin.
@@ -185,9 +168,17 @@ impl PlacementRules {
         &'a self,
         start_key: &[u8],
         end_key: &'a [u8],
-    ) -> impl Iterator<Item = &'a Bytes> + use<'a> {
-        let keys = self.segments.after(start_key).map(|(key, _)| key);
-        keys.take_while(move |key| end_key.is_empty() || key.as_ref() < end_key)
+    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.segments.within(start_key, end_key).map(|(key, _)| key)
+    }
+
+    /// The same keys, each with the list that begins there.
+    pub(crate) fn lists_within<'a>(
+        &'a self,
+        start_key: &[u8],
+        end_key: &'a [u8],
+    ) -> impl Iterator<Item = (&'a [u8], ListNo)> + use<'a> {
+        self.segments.within(start_key, end_key).map(|(key, segment)| (key, self.lists.no(segment.value)))
     }
 
     /// The key ranges whose Regions must be checked after these rules have replaced `old`, in key order:
@@ -200,9 +191,9 @@ impl PlacementRules {
             if nth == COMPARED_MAX {
                 return vec![KeyRange::default()];
             }
-            let end_key = if self.content_at(key) != old.content_at(key) {
-                let next = [self, old].map(|rules| rules.split_keys(key, b"").next());
-                next.into_iter().flatten().min().cloned().unwrap_or_default()
+            let key = Bytes::copy_from_slice(key);
+            let end_key = if self.content_at(&key) != old.content_at(&key) {
+                self.segments.shared_end(&old.segments, &key)
             } else if old_segment.is_none() && !key.is_empty() {
                 key.clone()
             } else {
@@ -210,14 +201,14 @@ impl PlacementRules {
             };
             match changed.last_mut().filter(|last| last.end_key == key) {
                 Some(last) => last.end_key = end_key,
-                None => changed.push(KeyRange { start_key: key.clone(), end_key }),
+                None => changed.push(KeyRange { start_key: key, end_key }),
             }
         }
         changed
     }
 
     /// The rule list of a key. None for the configured one.
-    fn content_at(&self, key: &[u8]) -> Option<&[RuleContent]> {
+    fn content_at(&self, key: &[u8]) -> Option<&[Arc<RuleContent>]> {
         self.segments.at(key).map(|segment| self.lists.content(segment.value))
     }
 
@@ -227,11 +218,10 @@ impl PlacementRules {
 
     /// The rule lists after the configured one, in the order of their numbers. The names are those in the
     /// first segment with the list.
-    pub(crate) fn lists(&self) -> impl Iterator<Item = Vec<(RuleName, &RuleContent)>> {
-        let named = |(key, content): (&Bytes, _)| {
-            self.applied_at(key).map(PlacementRule::name).zip(<[_]>::iter(content)).collect()
-        };
-        self.lists.used().map(named)
+    pub(crate) fn lists(&self) -> impl Iterator<Item = Vec<(&Arc<RuleName>, &Arc<RuleContent>)>> {
+        self.lists
+            .first_keys()
+            .map(|key| self.applied_at(key).map(|rule| (&rule.name, &rule.content)).collect())
     }
 
     /// True if both ask the same of the stores under the same names, although perhaps for other keys.
@@ -251,15 +241,14 @@ impl PlacementRules {
 
     /// The name of a rule in the list of this key. Keys without a rule have the configured one.
     pub(crate) fn name_at(&self, key: &[u8], nth: usize) -> RuleName {
-        self.applied_at(key).nth(nth).map_or_else(RuleName::configured, PlacementRule::name)
+        self.applied_at(key).nth(nth).map_or_else(RuleName::configured, |rule| RuleName::clone(&rule.name))
     }
 
     /// Group and ID of each rule that applies to some keys of the range, in the order in which they apply.
     #[must_use]
     pub fn names_within(&self, start_key: &[u8], end_key: &[u8]) -> Vec<(&str, &str)> {
         let first = self.segments.at(start_key);
-        let later = self.segments.after(start_key);
-        let later = later.take_while(|(key, _)| end_key.is_empty() || key.as_ref() < end_key);
+        let later = self.segments.within(start_key, end_key);
         let segments = first.into_iter().chain(later.map(|(_, segment)| segment));
         let mut ranks: Vec<_> =
             segments.flat_map(|segment| applied(&segment.spans)).map(RankedRule::rank).collect();
@@ -269,27 +258,25 @@ impl PlacementRules {
         configured.into_iter().chain(ranks.into_iter().map(|(_, group, _, id)| (group, id))).collect()
     }
 
-    fn applied_at<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = &'a PlacementRule> + use<'a> {
-        applied(self.segments.spans_at(key)).into_iter().map(|ranked| &ranked.rule)
+    fn applied_at<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = &'a CompactRule> + use<'a> {
+        applied(self.segments.spans_at(key)).into_iter().map(|ranked| &*ranked.rule)
     }
 }
 
-type Edited = (OrdMap<RuleName, Arc<RankedRule>>, OrdMap<String, RuleGroup>);
-
 /// The rules of a segment that are left after overrides.
-fn applied(all: &[Arc<RankedRule>]) -> Vec<&RankedRule> {
+fn applied(all: &[RankedRule]) -> Vec<&RankedRule> {
     let mut left: Vec<&RankedRule> = Vec::new();
-    for group in all.chunk_by(|one, next| one.rule.group_id == next.rule.group_id) {
+    for group in all.chunk_by(|one, next| one.rule.name.group_id == next.rule.name.group_id) {
         if group[0].group_overrides {
             left.clear();
         }
         let first = group.iter().rposition(|ranked| ranked.rule.is_override).unwrap_or(0);
-        left.extend(group[first..].iter().map(|ranked| &**ranked));
+        left.extend(&group[first..]);
     }
     left
 }
 
-fn check(list: &[RuleContent]) -> Result<(), &'static str> {
+fn check(list: &[Arc<RuleContent>]) -> Result<(), &'static str> {
     let count = |role| {
         let rules = list.iter().filter(|rule| rule.role == role);
         rules.fold(0_usize, |sum, rule| sum.saturating_add(rule.count))

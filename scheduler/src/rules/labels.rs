@@ -1,115 +1,73 @@
 //! Label rules: all Regions in a key range get labels. Other programs set them, and the planner obeys two of
 //! them: `schedule=deny` and `merge_option=deny`. A rule can also name the affinity group of its Regions.
 
-use std::cmp::{Ordering, Reverse};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::OrdMap;
-use serde::{Deserialize, Serialize};
 
-use super::differences;
-use super::segments::{Segments, Span};
+use super::segments::{Key, Segments, Span};
+use super::{AffinityGroup, CompactLabelRule, LabelRule, differences};
 use crate::config::KeyRange;
-use crate::model::{RegionId, StoreId};
+use crate::model::RegionId;
 use crate::refusal::Refusal;
 
-/// Maximum number of entries in the lists of ranges that contain the same keys. Rules that overlap by the
-/// thousand would need gigabytes.
+/// Maximum number of entries in the lists of ranges that contain the same keys, beyond those that each range may
+/// add. Rules that overlap by the thousand would need gigabytes.
 const CONTAINING_MAX: usize = 4_000_000;
+/// A range adds up to two lists, which also have the rules of its table, its schema and its keyspace.
+const CONTAINING_PER_RANGE: usize = 8;
 
 const SCHEDULE: &str = "schedule";
 const MERGE_OPTION: &str = "merge_option";
 const DENY: &str = "deny";
 
-/// A key with its value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RegionLabel {
-    pub key: String,
-    pub value: String,
-}
-
-/// Regions whose voters belong on the same stores.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AffinityGroup {
-    pub id: String,
-    /// The stores of the voters, with the store of the leader first. Empty until the planner or a user
-    /// chooses them.
-    pub stores: Vec<StoreId>,
-}
-
-impl AffinityGroup {
-    /// True if a Region has its voters on exactly these stores of a group, and its leader on the first one.
-    /// `voters` has the store of each voter, and whether that voter leads.
-    #[must_use]
-    pub fn is_gathered(stores: &[StoreId], voters: impl Iterator<Item = (StoreId, bool)>) -> bool {
-        let mut count = 0;
-        let is_right = |(store, leads)| stores.contains(&store) && leads == (stores.first() == Some(&store));
-        voters.inspect(|_| count += 1).all(is_right) && count == stores.len()
-    }
-}
-
-/// Gives labels to all Regions that lie in one of its key ranges.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LabelRule {
-    pub id: String,
-    /// If several rules have a label with the same key, the rule with the highest index applies. With equal
-    /// indexes, it is the one with the first ID.
-    pub index: i64,
-    pub labels: Vec<RegionLabel>,
-    pub ranges: Vec<KeyRange>,
-    /// Regions are split where the ranges begin and end. Otherwise, a Region that is only partly in a range
-    /// has no label.
-    pub splits: bool,
-    /// The group that the Regions belong to.
-    pub affinity: Option<AffinityGroup>,
-}
-
-/// All label rules of a cluster. A copy is cheap.
+/// All label rules of a cluster, by their keys. A copy is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct RegionLabels {
-    /// By their IDs.
-    rules: OrdMap<String, Arc<LabelRule>>,
-    segments: Segments<LabelSpan, ()>,
-    /// The keys at which Regions are split, each with the number of ranges that begin or end there.
-    borders: OrdMap<Bytes, usize>,
+    /// The value says whether Regions are split at the start of the segment.
+    segments: Segments<LabelSpan, bool>,
+    /// The number of ranges of all rules.
+    ranges: usize,
     /// The rules with the label `schedule=deny`, by their IDs.
-    limiting: OrdMap<String, Arc<LabelRule>>,
+    limiting: OrdMap<Arc<str>, Arc<CompactLabelRule>>,
     /// The rules with an affinity group, by the ID of the group.
-    groups: OrdMap<String, Arc<LabelRule>>,
+    groups: OrdMap<String, Arc<CompactLabelRule>>,
 }
 
-/// Everything else follows from the rules.
+/// Everything else follows from the segments.
 impl PartialEq for RegionLabels {
     fn eq(&self, other: &Self) -> bool {
-        self.rules == other.rules
+        self.segments.by_start() == other.segments.by_start() && self.has_same_groups(other)
     }
 }
 
 impl Eq for RegionLabels {}
 
 /// One of the ranges of a rule.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct LabelSpan {
-    rule: Arc<LabelRule>,
+    rule: Arc<CompactLabelRule>,
     nth: usize,
 }
 
 impl LabelSpan {
-    fn all(rule: &Arc<LabelRule>) -> impl Iterator<Item = LabelSpan> {
-        (0..rule.ranges.len()).map(|nth| LabelSpan { rule: Arc::clone(rule), nth })
-    }
-
-    fn range(&self) -> &KeyRange {
-        &self.rule.ranges[self.nth]
+    fn all(rules: &[Arc<CompactLabelRule>]) -> Vec<LabelSpan> {
+        let of_rule = |rule: &Arc<CompactLabelRule>| {
+            let rule = Arc::clone(rule);
+            (0..rule.ranges.len()).map(move |nth| LabelSpan { rule: Arc::clone(&rule), nth })
+        };
+        rules.iter().flat_map(of_rule).collect()
     }
 }
 
 impl Span for LabelSpan {
-    fn keys(&self) -> (&Bytes, &Bytes) {
-        (&self.range().start_key, &self.range().end_key)
+    fn keys(&self) -> (&Key, &Key) {
+        let (start_key, end_key) = &self.rule.ranges[self.nth];
+        (start_key, end_key)
     }
 
     fn order(&self, other: &Self) -> Ordering {
@@ -122,111 +80,91 @@ impl Span for LabelSpan {
 #[error("too many key ranges of label rules overlap")]
 pub struct LabelsOverlap;
 
-impl LabelRule {
-    /// True when the rule keeps the balance from moving its Regions.
-    fn limits_balance(&self) -> bool {
-        self.labels.iter().any(|label| label.key == SCHEDULE && is_deny(&label.value))
-    }
-
-    /// Rules with a lower rank apply before others.
-    fn rank(&self) -> (Reverse<i64>, &str) {
-        (Reverse(self.index), &self.id)
-    }
-
-    /// The keys at which the rule splits Regions.
-    fn borders(&self) -> impl Iterator<Item = &Bytes> {
-        let ranges = self.ranges.iter().filter(|_| self.splits);
-        ranges.flat_map(|range| [&range.start_key, &range.end_key]).filter(|key| !key.is_empty())
-    }
-}
-
 impl RegionLabels {
+    /// Of several rules with the same ID, the last one applies.
     pub fn new(rules: Vec<LabelRule>) -> Result<RegionLabels, LabelsOverlap> {
-        RegionLabels::default().changed(&[], rules)
+        let rules = rules.into_iter().map(|rule| (rule.id.clone(), Arc::new(CompactLabelRule::new(rule))));
+        let rules: Vec<_> = rules.collect::<BTreeMap<_, _>>().into_values().collect();
+        RegionLabels::default().changed(&[], &rules)
     }
 
-    /// The labels after deleting the rules with these IDs, and then adding or replacing those in `set`. Only
-    /// the segments that the changed rules cover are compiled again.
-    pub fn changed(&self, deleted: &[&str], set: Vec<LabelRule>) -> Result<RegionLabels, LabelsOverlap> {
-        let mut rules = self.rules.clone();
-        for id in deleted {
-            rules.remove(*id);
-        }
-        rules.extend(set.into_iter().map(|rule| (rule.id.clone(), Arc::new(rule))));
-        let (before, after): (Vec<_>, Vec<_>) =
-            differences(&self.rules, &rules).map(|(_, old, new)| (old, new)).unzip();
-        let spans = |rules: &[Option<&Arc<LabelRule>>]| {
-            rules.iter().copied().flatten().flat_map(LabelSpan::all).collect()
-        };
+    /// The labels without the rules in `removed`, which must be among them, and with those in `added`, whose IDs
+    /// must then be free. Only the segments that these rules cover are compiled again.
+    pub fn changed(
+        &self,
+        removed: &[Arc<CompactLabelRule>],
+        added: &[Arc<CompactLabelRule>],
+    ) -> Result<RegionLabels, LabelsOverlap> {
+        let (old_spans, new_spans) = (LabelSpan::all(removed), LabelSpan::all(added));
+        let ranges = self.ranges + new_spans.len() - old_spans.len();
+        let limit = |ranges: usize| CONTAINING_MAX + CONTAINING_PER_RANGE * ranges;
         let mut written = 0;
-        let segments = self.segments.changed(spans(&before), spans(&after), |spans| {
+        let segments = self.segments.changed(old_spans, new_spans, |key, before, spans| {
             written += spans.len();
-            if written > CONTAINING_MAX { Err(LabelsOverlap) } else { Ok(()) }
+            if written > limit(ranges.max(self.ranges)) {
+                return Err(LabelsOverlap);
+            }
+            let splits_here =
+                |span: &LabelSpan| span.rule.splits && [span.keys().0, span.keys().1].contains(&key);
+            Ok(!key.is_empty() && before.iter().chain(spans).any(splits_here))
         })?;
-        if segments.entries() > CONTAINING_MAX {
+        // Rules can always be deleted.
+        if segments.entries() > limit(ranges).max(self.segments.entries()) {
             return Err(LabelsOverlap);
         }
-        let mut new = RegionLabels { rules: rules.clone(), segments, ..self.clone() };
-        before.into_iter().flatten().for_each(|rule| new.forget(rule));
-        after.into_iter().flatten().for_each(|rule| new.note(rule));
-        Ok(new)
-    }
 
-    fn forget(&mut self, rule: &LabelRule) {
-        for key in rule.borders() {
-            match self.borders.get_mut(key) {
-                Some(count) if *count > 1 => *count -= 1,
-                Some(_) | None => drop(self.borders.remove(key)),
+        let (mut limiting, mut groups) = (self.limiting.clone(), self.groups.clone());
+        for rule in removed {
+            limiting.remove(&rule.id);
+            rule.affinity.iter().for_each(|group| drop(groups.remove(&group.id)));
+        }
+        for rule in added {
+            if rule.labels().any(|(key, value)| key == SCHEDULE && is_deny(value)) {
+                limiting.insert(Arc::clone(&rule.id), Arc::clone(rule));
             }
+            groups.extend(rule.affinity.iter().map(|group| (group.id.clone(), Arc::clone(rule))));
         }
-        self.limiting.remove(&rule.id);
-        if let Some(group) = &rule.affinity {
-            self.groups.remove(&group.id);
-        }
-    }
-
-    fn note(&mut self, rule: &Arc<LabelRule>) {
-        for key in rule.borders() {
-            *self.borders.entry(key.clone()).or_default() += 1;
-        }
-        if rule.limits_balance() {
-            self.limiting.insert(rule.id.clone(), Arc::clone(rule));
-        }
-        if let Some(group) = &rule.affinity {
-            self.groups.insert(group.id.clone(), Arc::clone(rule));
-        }
+        Ok(RegionLabels { segments, ranges, limiting, groups })
     }
 
     /// All rules, in the order of their IDs.
-    pub fn rules(&self) -> impl Iterator<Item = &LabelRule> {
-        self.rules.values().map(|rule| &**rule)
+    #[must_use]
+    pub fn rules(&self) -> Vec<LabelRule> {
+        let first_spans = self.segments.spans().filter(|span| span.nth == 0);
+        let mut rules: Vec<LabelRule> = first_spans.map(|span| span.rule.to_rule()).collect();
+        rules.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+        rules
     }
 
     /// The rules that keep the balance from moving their Regions. Those that apply before others come first.
     #[must_use]
-    pub fn limiting_rules(&self) -> Vec<&LabelRule> {
-        let mut rules: Vec<&LabelRule> = self.limiting.values().map(|rule| &**rule).collect();
+    pub fn limiting_rules(&self) -> Vec<&CompactLabelRule> {
+        let mut rules: Vec<&CompactLabelRule> = self.limiting.values().map(|rule| &**rule).collect();
         rules.sort_by_key(|rule| rule.rank());
         rules
     }
 
     /// The affinity groups that have key ranges.
     pub(crate) fn groups(&self) -> impl Iterator<Item = &AffinityGroup> {
-        self.groups.values().filter_map(|rule| rule.affinity.as_ref())
+        self.groups.values().filter_map(|rule| rule.affinity.as_deref())
+    }
+
+    pub(crate) fn has_same_groups(&self, other: &RegionLabels) -> bool {
+        self.groups == other.groups
     }
 
     /// The key ranges of an affinity group.
     #[must_use]
-    pub fn group_ranges(&self, id: &str) -> &[KeyRange] {
-        self.groups.get(id).map_or(&[], |rule| &rule.ranges)
+    pub fn group_ranges(&self, id: &str) -> Vec<KeyRange> {
+        self.groups.get(id).map(|rule| rule.to_rule().ranges).unwrap_or_default()
     }
 
     /// The labels of a Region with this key range, by key.
     #[must_use]
     pub fn of_region<'a>(&'a self, start_key: &'a [u8], end_key: &'a [u8]) -> BTreeMap<&'a str, &'a str> {
         let mut labels = BTreeMap::new();
-        for label in self.containing(start_key, end_key).flat_map(|rule| &rule.labels) {
-            labels.entry(label.key.as_str()).or_insert(label.value.as_str());
+        for (key, value) in self.containing(start_key, end_key).flat_map(CompactLabelRule::labels) {
+            labels.entry(key).or_insert(value);
         }
         labels
     }
@@ -242,7 +180,7 @@ impl RegionLabels {
     }
 
     /// The rule whose affinity group a Region with this key range belongs to.
-    pub(crate) fn group_rule(&self, range: &KeyRange) -> Option<&LabelRule> {
+    pub(crate) fn group_rule(&self, range: &KeyRange) -> Option<&CompactLabelRule> {
         // The balance asks this about thousands of Regions.
         if self.groups.is_empty() {
             return None;
@@ -251,7 +189,7 @@ impl RegionLabels {
     }
 
     /// The rule of the first affinity group whose ID is greater than `last`.
-    pub(crate) fn next_group_rule(&self, last: Option<&str>) -> Option<&LabelRule> {
+    pub(crate) fn next_group_rule(&self, last: Option<&str>) -> Option<&CompactLabelRule> {
         let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
         self.groups.range::<_, str>((behind, Bound::Unbounded)).next().map(|(_, rule)| &**rule)
     }
@@ -275,21 +213,25 @@ impl RegionLabels {
         effect: &'static str,
     ) -> Result<(), Refusal> {
         let first = self.containing(&range.start_key, &range.end_key).find_map(|rule| {
-            let label = rule.labels.iter().find(|label| label.key == key)?;
-            Some((rule, label))
+            let (_, value) = rule.labels().find(|(other, _)| *other == key)?;
+            Some((rule, value))
         });
         match first {
-            Some((rule, label)) if is_deny(&label.value) => {
-                Err(Refusal::LabelForbids { region, rule: rule.id.clone(), effect })
+            Some((rule, value)) if is_deny(value) => {
+                Err(Refusal::LabelForbids { region, rule: (*rule.id).to_owned(), effect })
             }
             Some(_) | None => Ok(()),
         }
     }
 
     /// The rules with a range that contains all these keys. Those that apply before others come first.
-    fn containing(&self, start_key: &[u8], end_key: &[u8]) -> impl Iterator<Item = &LabelRule> {
-        let spans = self.segments.spans_at(start_key).iter();
-        spans.filter(move |span| span.range().contains(start_key, end_key)).map(|span| &*span.rule)
+    fn containing(&self, start_key: &[u8], end_key: &[u8]) -> impl Iterator<Item = &CompactLabelRule> {
+        let reaches = move |end: &[u8]| end.is_empty() || !end_key.is_empty() && end_key <= end;
+        self.segments
+            .spans_at(start_key)
+            .iter()
+            .filter(move |span| reaches(span.keys().1))
+            .map(|span| &*span.rule)
     }
 
     /// The keys inside the range, after its start, at which Regions are split.
@@ -297,9 +239,8 @@ impl RegionLabels {
         &'a self,
         start_key: &[u8],
         end_key: &'a [u8],
-    ) -> impl Iterator<Item = &'a Bytes> + 'a {
-        let keys = self.borders.range::<_, [u8]>((Bound::Excluded(start_key), Bound::Unbounded));
-        keys.map(|(key, _)| key).take_while(move |key| end_key.is_empty() || key.as_ref() < end_key)
+    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.segments.within(start_key, end_key).filter(|(_, segment)| segment.value).map(|(key, _)| key)
     }
 
     /// True when a Region with this key range is split.
@@ -308,8 +249,20 @@ impl RegionLabels {
     }
 
     /// The keys at which Regions are split now, and were not with `old`.
-    pub(crate) fn new_borders<'a>(&'a self, old: &'a RegionLabels) -> impl Iterator<Item = &'a Bytes> {
-        differences(&old.borders, &self.borders).filter(|(_, old, _)| old.is_none()).map(|(key, ..)| key)
+    pub(crate) fn new_borders<'a>(&'a self, old: &'a RegionLabels) -> impl Iterator<Item = &'a [u8]> {
+        let differing = differences(old.segments.by_start(), self.segments.by_start());
+        let new = differing
+            .filter(|(_, old, new)| new.is_some_and(|it| it.value) && !old.is_some_and(|it| it.value));
+        new.map(|(key, ..)| &**key)
+    }
+
+    /// The key ranges that have other rules than in `old`, in key order.
+    pub(crate) fn changed_since<'a>(&'a self, old: &'a RegionLabels) -> impl Iterator<Item = KeyRange> {
+        let keys = differences(old.segments.by_start(), self.segments.by_start()).map(|(key, ..)| key);
+        keys.filter(|key| self.segments.spans_at(key) != old.segments.spans_at(key)).map(|key| KeyRange {
+            start_key: Bytes::copy_from_slice(key),
+            end_key: self.segments.shared_end(&old.segments, key),
+        })
     }
 }
 
@@ -320,6 +273,8 @@ fn is_deny(value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::StoreId;
+    use crate::rules::RegionLabel;
 
     fn range(start: &'static str, end: &'static str) -> KeyRange {
         KeyRange { start_key: start.into(), end_key: end.into() }
@@ -390,7 +345,7 @@ mod tests {
             ["t1", "t1", "t2", "t2"]
         );
         assert_eq!((of("d", "f"), of("", "a")), (None, None), "only partly in a range, or in none");
-        let next = |last| Some(labels.next_group_rule(last)?.id.as_str());
+        let next = |last| Some(&*labels.next_group_rule(last)?.id);
         assert_eq!(next(None), Some("affinity_group/t1"));
         assert_eq!(next(Some("t1")), Some("affinity_group/t2"));
         assert_eq!(next(Some("t2")), None);
@@ -403,7 +358,7 @@ mod tests {
         let old = RegionLabels::new(vec![rule("a", 0, ("k", "v"), &[range("", "c")]), silent]).unwrap();
         let new = RegionLabels::new(vec![rule("a", 0, ("k", "v"), &[range("b", "c"), range("c", "e")])]);
         let new = new.unwrap();
-        let keys = |found: Vec<&Bytes>| found.into_iter().cloned().collect::<Vec<Bytes>>();
+        let keys = |found: Vec<&[u8]>| found.into_iter().map(Bytes::copy_from_slice).collect::<Vec<Bytes>>();
         assert_eq!(keys(old.split_keys(b"", b"").collect()), ["c"]);
         assert_eq!(keys(new.split_keys(b"b", b"e").collect()), ["c"]);
         assert_eq!(keys(new.new_borders(&old).collect()), ["b", "e"]);
@@ -415,11 +370,12 @@ mod tests {
         fn the_entries_of_changed_rules_are_counted(
             changes in proptest::collection::vec(("[a-e]", "[a-h]", "[i-p]?", proptest::bool::ANY), 1..40),
         ) {
-            let mut labels = RegionLabels::default();
+            let (mut labels, mut rules) = (RegionLabels::default(), BTreeMap::new());
             for (id, start, end, is_set) in changes {
                 let range = KeyRange { start_key: start.into(), end_key: end.into() };
-                let set = is_set.then(|| rule(&id, 0, ("k", "v"), &[range]));
-                labels = labels.changed(&[&id], set.into_iter().collect()).unwrap();
+                let set = is_set.then(|| Arc::new(CompactLabelRule::new(rule(&id, 0, ("k", "v"), &[range]))));
+                labels = labels.changed(rules.remove(&id).as_slice(), set.as_slice()).unwrap();
+                rules.extend(set.map(|rule| (id, rule)));
                 let entries = labels.segments.by_start().values().map(|segment| segment.spans.len());
                 assert_eq!(labels.segments.entries(), entries.sum::<usize>());
             }

@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use imbl::OrdSet;
 
-use super::{LabelConstraint, PlacementRule};
-use crate::operator::TargetRole;
+use super::RuleContent;
+use super::segments::Key;
 
 /// The number of a rule list. Lists are numbered in the order of their first keys, so a change can renumber
 /// them.
@@ -18,17 +17,6 @@ pub(crate) struct ListNo(usize);
 /// Identifies a rule list for as long as a segment has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ListId(usize);
-
-/// What a rule asks for, without its name and its keys.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RuleContent {
-    pub role: TargetRole,
-    pub is_witness: bool,
-    pub count: usize,
-    pub label_constraints: Vec<LabelConstraint>,
-    pub location_labels: Vec<String>,
-    pub isolation_level: String,
-}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RuleLists {
@@ -40,16 +28,16 @@ pub(super) struct RuleLists {
 
 #[derive(Clone, Debug)]
 struct RuleList {
-    content: Arc<[RuleContent]>,
+    content: Arc<[Arc<RuleContent>]>,
     /// The start keys of its segments. Without any, the ID is free.
-    starts: OrdSet<Bytes>,
+    starts: OrdSet<Key>,
     no: ListNo,
 }
 
 /// The lists during a change of the rules.
 pub(super) struct ListEditor {
     all: Vec<RuleList>,
-    ids: BTreeMap<Arc<[RuleContent]>, ListId>,
+    ids: BTreeMap<Arc<[Arc<RuleContent>]>, ListId>,
     free: Vec<ListId>,
 }
 
@@ -63,31 +51,18 @@ impl ListNo {
     }
 }
 
-impl RuleContent {
-    pub(super) fn of(rule: &PlacementRule) -> RuleContent {
-        RuleContent {
-            role: rule.role,
-            is_witness: rule.is_witness,
-            count: usize::try_from(rule.count).unwrap_or(0),
-            label_constraints: rule.label_constraints.clone(),
-            location_labels: rule.location_labels.clone(),
-            isolation_level: rule.isolation_level.clone(),
-        }
-    }
-}
-
 impl RuleLists {
     pub fn no(&self, id: ListId) -> ListNo {
         self.all[id.0].no
     }
 
-    pub fn content(&self, id: ListId) -> &[RuleContent] {
+    pub fn content(&self, id: ListId) -> &[Arc<RuleContent>] {
         &self.all[id.0].content
     }
 
-    /// The lists after the configured one, in the order of their numbers, each with its first key.
-    pub fn used(&self) -> impl Iterator<Item = (&Bytes, &[RuleContent])> {
-        self.used.iter().filter_map(|id| Some((self.all[id.0].starts.get_min()?, self.content(*id))))
+    /// The first key of each list after the configured one, in the order of their numbers.
+    pub fn first_keys(&self) -> impl Iterator<Item = &Key> {
+        self.used.iter().filter_map(|id| self.all[id.0].starts.get_min())
     }
 
     pub fn edit(&self) -> ListEditor {
@@ -99,7 +74,7 @@ impl RuleLists {
 
 impl ListEditor {
     /// Finds the list with this content, or adds it.
-    pub fn id_of(&mut self, content: Vec<RuleContent>) -> ListId {
+    pub fn id_of(&mut self, content: Vec<Arc<RuleContent>>) -> ListId {
         if let Some(id) = self.ids.get(content.as_slice()) {
             return *id;
         }
@@ -113,17 +88,20 @@ impl ListEditor {
         id
     }
 
-    pub fn content(&self, id: ListId) -> &[RuleContent] {
+    pub fn content(&self, id: ListId) -> &[Arc<RuleContent>] {
         &self.all[id.0].content
     }
 
     /// Notes that the segment with this start key has another list. `None` stands for no segment.
-    pub fn move_segment(&mut self, start_key: &Bytes, from: Option<ListId>, to: Option<ListId>) {
+    pub fn move_segment(&mut self, start_key: &Key, from: Option<ListId>, to: Option<ListId>) {
+        if from == to {
+            return;
+        }
         if let Some(from) = from {
             self.all[from.0].starts.remove(start_key);
         }
         if let Some(to) = to {
-            self.all[to.0].starts.insert(start_key.clone());
+            self.all[to.0].starts.insert(Arc::clone(start_key));
         }
     }
 

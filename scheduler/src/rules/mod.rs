@@ -2,21 +2,23 @@
 //! rules give the Regions of their keys labels, such as `schedule=deny`. The semantics are those of tikv/pd.
 //!
 //! - `rule` has the placement rules as users write them, and `check` refuses those that are wrong by
-//!   themselves.
+//!   themselves. `compact` has the form in which they stay in memory.
 //! - `segments` cuts the key space at the boundaries of rules. `compile` gives each segment its rule list,
 //!   and `lists` stores equal lists once. This needs no planner, so callers can do it on another thread.
 //! - `resolve` adds what depends on the stores: the set of stores that each rule allows, and their locations.
-//! - `labels` has the label rules, and says which labels a Region has, and which affinity group.
+//! - `label_rule` has both forms of a label rule. `labels` says which labels a Region has, and which affinity group.
 //!
-//! TiDB changes rules in DDL statements, and may have some for each of 100,000 tables. So a change makes a
+//! TiDB changes rules in DDL statements, and may have some for each of a million tables. So a change makes a
 //! new version that shares everything else with the old one, and `differences` finds the change again without
-//! reading the rest.
+//! reading the rest. The planner finds rules only by their keys. Whoever changes them keeps them by their names.
 
 mod check;
+mod compact;
 mod compile;
 mod constraint;
 mod differences;
 mod error;
+mod label_rule;
 mod labels;
 mod lists;
 mod location;
@@ -29,13 +31,16 @@ mod store_set;
 #[cfg(test)]
 mod tests;
 
-pub use compile::{PlacementRules, RulesChange};
+pub(crate) use compact::RuleContent;
+pub use compact::{CompactRule, RuleContents};
+pub use compile::{PlacementRules, RankedRule};
 pub use constraint::{ConstraintOp, LabelConstraint};
 pub(crate) use constraint::{exclusive_label, matches_all};
 pub use differences::differences;
 pub use error::{RuleError, RuleName};
-pub use labels::{AffinityGroup, LabelRule, LabelsOverlap, RegionLabel, RegionLabels};
-pub(crate) use lists::{ListNo, RuleContent};
+pub use label_rule::{AffinityGroup, CompactLabelRule, LabelRule, RegionLabel};
+pub use labels::{LabelsOverlap, RegionLabels};
+pub(crate) use lists::ListNo;
 pub(crate) use location::Location;
 pub(crate) use resolve::{ConfiguredRule, ResolvedList, ResolvedRule, ResolvedRules};
 pub use rule::{PlacementRule, RuleGroup};

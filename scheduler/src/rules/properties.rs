@@ -2,6 +2,7 @@
 //! reading of them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -40,6 +41,13 @@ fn group_id() -> impl Strategy<Value = String> {
 
 fn name() -> impl Strategy<Value = RuleName> {
     (group_id(), 0..6_u8).prop_map(|(group_id, id)| RuleName { group_id, id: id.to_string() })
+}
+
+#[derive(Clone, Debug, Default)]
+struct RulesChange {
+    deleted: Vec<RuleName>,
+    set: Vec<PlacementRule>,
+    groups: Vec<RuleGroup>,
 }
 
 fn placement_change() -> impl Strategy<Value = RulesChange> {
@@ -81,8 +89,22 @@ impl Written {
         PlacementRules::new(self.rules.values().cloned().collect(), self.groups.values().cloned().collect())
     }
 
+    fn ranked(&self) -> Vec<RankedRule> {
+        let ranked = |rule: &PlacementRule| {
+            let group = self.groups.get(&rule.group_id).cloned().unwrap_or_default();
+            let rule = RuleContents::default().compact(rule.clone()).unwrap();
+            RankedRule { rule, group_index: group.index, group_overrides: group.is_override }
+        };
+        self.rules.values().map(ranked).collect()
+    }
+
+    fn missing_in(&self, other: &Written) -> Vec<RankedRule> {
+        let others = other.ranked();
+        self.ranked().into_iter().filter(|rule| !others.contains(rule)).collect()
+    }
+
     /// The rules for this key that no later one overrides.
-    fn applied(&self, key: &[u8]) -> Vec<&PlacementRule> {
+    fn applied(&self, key: &[u8]) -> Vec<PlacementRule> {
         let group = |rule: &PlacementRule| self.groups.get(&rule.group_id).cloned().unwrap_or_default();
         let mut all: Vec<&PlacementRule> = self.rules.values().filter(|rule| rule.covers(key)).collect();
         all.sort_by_key(|rule| (group(rule).index, &rule.group_id, rule.index, &rule.id));
@@ -90,11 +112,12 @@ impl Written {
             if later.group_id == rule.group_id { later.is_override } else { group(later).is_override }
         };
         let stays = |at: &usize| !all[at + 1..].iter().any(|later| overrides(later, all[*at]));
-        (0..all.len()).filter(stays).map(|at| all[at]).collect()
+        (0..all.len()).filter(stays).map(|at| all[at].clone()).collect()
     }
 
-    fn content(&self, key: &[u8]) -> Vec<RuleContent> {
-        self.applied(key).into_iter().map(RuleContent::of).collect()
+    fn content(&self, key: &[u8]) -> Vec<Arc<RuleContent>> {
+        let content = |rule| Arc::clone(&RuleContents::default().compact(rule).unwrap().content);
+        self.applied(key).into_iter().map(content).collect()
     }
 
     fn borders(&self) -> BTreeSet<&Bytes> {
@@ -117,6 +140,14 @@ fn label_rule() -> impl Strategy<Value = LabelRule> {
     })
 }
 
+fn missing_labels(
+    rules: &BTreeMap<String, LabelRule>,
+    others: &BTreeMap<String, LabelRule>,
+) -> Vec<Arc<CompactLabelRule>> {
+    let missing = rules.values().filter(|rule| others.get(&rule.id) != Some(rule));
+    missing.map(|rule| Arc::new(CompactLabelRule::new(rule.clone()))).collect()
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
@@ -130,11 +161,14 @@ proptest! {
         let (mut written, mut rules) = (Written::default(), PlacementRules::default());
         for change in std::iter::once(first).chain(changes) {
             let next = written.changed(&change);
-            let (changed, at_once) = (rules.changed(change), next.compile());
+            let changed = rules.changed(written.missing_in(&next), next.missing_in(&written));
+            let at_once = next.compile();
             prop_assert_eq!(&changed, &at_once);
             let (Ok(changed), Ok(at_once)) = (changed, at_once) else { continue };
             prop_assert!(changed.split_keys(b"", b"").eq(next.borders()));
             prop_assert!(changed.lists().eq(at_once.lists()));
+            prop_assert_eq!(changed.len(), next.rules.len());
+            prop_assert_eq!(&PlacementRules::new(changed.rules(), changed.groups()).unwrap(), &changed);
             let (lists, to_check): (Vec<_>, _) = (changed.lists().collect(), changed.changed_since(&rules));
             for key in all_keys() {
                 prop_assert_eq!(changed.applied_to(&key, &just(&key)), Some(next.applied(&key)));
@@ -158,10 +192,19 @@ proptest! {
         let (mut written, mut labels) = (BTreeMap::<String, LabelRule>::new(), RegionLabels::default());
         let mut old_borders = BTreeSet::new();
         for (deleted, set) in changes {
+            let old = written.clone();
             written.retain(|id, _| !deleted.contains(id));
             written.extend(set.iter().map(|rule| (rule.id.clone(), rule.clone())));
-            let changed = labels.changed(&deleted.iter().map(String::as_str).collect::<Vec<_>>(), set).unwrap();
-            prop_assert!(changed.rules().eq(written.values()));
+            let changed = labels.changed(&missing_labels(&old, &written), &missing_labels(&written, &old)).unwrap();
+            prop_assert!(changed.rules().iter().eq(written.values()));
+            prop_assert_eq!(&changed, &RegionLabels::new(changed.rules()).unwrap());
+            let reported: Vec<KeyRange> = changed.changed_since(&labels).collect();
+            for key in all_keys() {
+                let covers = |range: &KeyRange| range.contains(&key, &just(&key));
+                let at_key = |rule: &&LabelRule| rule.ranges.iter().any(covers);
+                let has_changed = old.values().filter(at_key).ne(written.values().filter(at_key));
+                prop_assert_eq!(reported.iter().any(covers), has_changed);
+            }
             let mut ranked: Vec<&LabelRule> = written.values().collect();
             ranked.sort_by_key(|rule| -rule.index);
             for (start, end) in (0..KEYS).flat_map(|n| [(key(n), key(n + 1)), (key(n), key(n + 3))]) {
@@ -177,7 +220,7 @@ proptest! {
             prop_assert!(changed.new_borders(&labels).eq(borders.difference(&old_borders)));
             let deny = RegionLabel { key: "schedule".to_owned(), value: "deny".to_owned() };
             ranked.retain(|rule| rule.labels.contains(&deny));
-            prop_assert_eq!(changed.limiting_rules(), ranked);
+            prop_assert!(changed.limiting_rules().into_iter().map(CompactLabelRule::to_rule).eq(ranked.into_iter().cloned()));
             prop_assert!(changed.groups().eq(written.values().filter_map(|rule| rule.affinity.as_ref())));
             (labels, old_borders) = (changed, borders);
         }

@@ -115,12 +115,12 @@ impl ResolvedRules {
             location_labels: configured.location_labels.clone(),
             isolation_level: String::new(),
         };
-        let rule = resolver.rule(&content, RuleName::configured());
+        let rule = resolver.rule(&content, Arc::new(RuleName::configured()));
         let rule = ResolvedRule { isolation_levels: levels, ..rule };
         let mut lists =
             vec![ResolvedList { is_configured: true, ..ResolvedList::of(vec![rule], uses_witnesses) }];
         for list in written.lists() {
-            let rules = list.into_iter().map(|(name, content)| resolver.rule(content, name));
+            let rules = list.into_iter().map(|(name, content)| resolver.rule(content, Arc::clone(name)));
             lists.push(ResolvedList::of(rules.collect(), uses_witnesses));
         }
         let in_use = lists.len() - usize::from(!written.uses_configured());
@@ -402,7 +402,7 @@ struct Resolver<'a> {
 }
 
 impl Resolver<'_> {
-    fn rule(&mut self, content: &RuleContent, name: RuleName) -> ResolvedRule {
+    fn rule(&mut self, content: &RuleContent, name: Arc<RuleName>) -> ResolvedRule {
         let allows = |labels: &Option<&[StoreLabel]>| {
             labels.is_some_and(|labels| matches_all(labels, &content.label_constraints))
         };
@@ -415,7 +415,7 @@ impl Resolver<'_> {
         let follows_cluster = !spreads && content.role != TargetRole::Learner;
         let location_labels = if follows_cluster { self.cluster_labels } else { &content.location_labels };
         ResolvedRule {
-            name: Arc::new(name),
+            name,
             role: content.role,
             is_witness: content.is_witness,
             count: content.count,

@@ -27,8 +27,7 @@ fn group(id: &str, index: i64, is_override: bool) -> RuleGroup {
 /// The names of the rules that apply to the key.
 fn applied(rules: &PlacementRules, key: &str) -> String {
     let end = format!("{key}\0");
-    let names =
-        rules.applied_to(key.as_bytes(), end.as_bytes()).unwrap().into_iter().map(PlacementRule::name);
+    let names = rules.applied_to(key.as_bytes(), end.as_bytes()).unwrap().into_iter().map(|rule| rule.name());
     names.map(|name| name.to_string()).collect::<Vec<_>>().join(" ")
 }
 
@@ -46,7 +45,7 @@ fn the_key_space_is_cut_at_each_boundary() {
     assert_eq!(applied(&rules, "d"), "pd/default t/2");
     assert_eq!(applied(&rules, "f"), "pd/default");
     let keys = |start: &str, end: &str| {
-        rules.split_keys(start.as_bytes(), end.as_bytes()).cloned().collect::<Vec<_>>()
+        rules.split_keys(start.as_bytes(), end.as_bytes()).map(Bytes::copy_from_slice).collect::<Vec<_>>()
     };
     assert_eq!(keys("", ""), ["b", "c", "d", "f"]);
     assert_eq!(keys("b", "d"), ["c"]);
@@ -91,7 +90,7 @@ fn a_group_overrides_the_earlier_groups_where_it_has_rules() {
     assert_eq!(applied(&rules, "a"), "a/1", "group a comes after groups c and z");
     assert_eq!(applied(&rules, "k"), "b/1");
     assert_eq!(applied(&rules, "m"), "a/1");
-    let order: Vec<_> = rules.rules().iter().map(|rule| rule.group_id.as_str()).collect();
+    let order: Vec<_> = rules.rules().into_iter().map(|rule| rule.group_id).collect();
     assert_eq!(order, ["z", "c", "a", "b"]);
 }
 

@@ -71,11 +71,11 @@ impl GatherGroups {
         let mut looked_at = 0;
         while looked_at < REGIONS_PER_RUN {
             let rule = labels.next_group_rule(self.last.as_deref());
-            let Some((rule, group)) = rule.and_then(|rule| Some((rule, rule.affinity.as_ref()?))) else {
+            let Some((rule, group)) = rule.and_then(|rule| Some((rule, rule.affinity.as_deref()?))) else {
                 *self = GatherGroups { run_at: now.after_ms(IDLE_MS), ..GatherGroups::default() };
                 return;
             };
-            let Some(range) = rule.ranges.get(self.group.nth) else {
+            let Some(range) = rule.range(self.group.nth) else {
                 self.choose_stores(control, &labels, group, now);
                 self.last = Some(group.id.clone());
                 self.group = GroupPass::default();

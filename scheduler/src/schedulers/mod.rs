@@ -194,6 +194,11 @@ impl Schedulers {
         self.leaders.wait_for_more_stores(now);
     }
 
+    /// An affinity group was created, changed or deleted.
+    pub fn handle_affinity_groups(&mut self) {
+        self.groups.run_at_once();
+    }
+
     /// Drops all plans, because the cluster has changed. Running operators continue.
     pub fn drop_plans(&mut self) {
         self.spread.run_at_once();

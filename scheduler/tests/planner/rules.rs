@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use crate::simulated::SimCluster;
 use bytes::Bytes;
 use scheduler::{
-    Config, ConstraintOp, Input, KeyRange, LabelConstraint, LabelRule, NodeState, PeerRole, PlacementRule,
-    PlacementRules, Rate, Refusal, RegionId, RegionLabel, RegionLabels, RegionReport, RuleError, RuleGroup,
-    StoreId, StoreLimit, TargetRole,
+    Config, ConstraintOp, Input, KeyRange, LabelConstraint, LabelRule, NodeState, OperatorChange, PeerRole,
+    PlacementRule, PlacementRules, Rate, Refusal, RegionId, RegionLabel, RegionLabels, RegionReport,
+    RuleError, RuleGroup, Step, StoreId, StoreLimit, TargetRole,
 };
 
 fn unlimited() -> Config {
@@ -646,4 +646,59 @@ fn learners_do_not_wait_for_the_drain_of_a_healthy_store() {
     set(&mut cluster, with_default(vec![tiflash(1)]));
     cluster.run_until(60_000, "each Region has its learner", |c| c.all_hold(9));
     assert!(cluster.holds_any(1), "the drain takes longer");
+}
+
+/// Keeps the Regions with these numbers away from the zone `new`, each with a rule of its own.
+fn away_from_new_zone(numbers: std::ops::Range<usize>, regions: usize) -> PlacementRules {
+    let away = LabelConstraint { op: ConstraintOp::NotIn, ..LabelConstraint::is("zone", "new") };
+    let table = |nth: usize| PlacementRule {
+        start_key: crate::simulated::key(nth, regions),
+        end_key: crate::simulated::key(nth + 1, regions),
+        label_constraints: vec![away.clone()],
+        ..PlacementRule::new("table", &nth.to_string(), TargetRole::Voter, 3)
+    };
+    overriding(numbers.map(table).chain([default_rule()]).collect())
+}
+
+#[test]
+fn only_a_change_for_many_regions_makes_the_planner_start_over() {
+    let labelled = |regions: usize| {
+        let labels = vec![RegionLabel { key: "schedule".to_owned(), value: "deny".to_owned() }];
+        let ranges = vec![KeyRange { start_key: Bytes::new(), end_key: crate::simulated::key(regions, 400) }];
+        let rule = LabelRule { id: "t".to_owned(), labels, ranges, splits: true, ..LabelRule::default() };
+        Input::Labels(RegionLabels::new(vec![rule]).unwrap())
+    };
+    let placed = |regions| Input::Rules(away_from_new_zone(0..regions, 400));
+    for (change, starts_over) in
+        [(placed(1), false), (labelled(1), false), (placed(9), true), (labelled(9), true)]
+    {
+        let mut cluster = cluster_of(3, 400);
+        set(&mut cluster, away_from_new_zone(0..0, 400));
+        cluster.planner.tick(cluster.now);
+        assert!(cluster.planner.next_wakeup() > cluster.now);
+        cluster.send(change);
+        assert_eq!(cluster.planner.next_wakeup() <= cluster.now, starts_over);
+    }
+}
+
+#[test]
+fn a_plan_that_outlasts_many_small_changes_starts_no_move_against_the_new_rules() {
+    let mut cluster = cluster_of(3, 400);
+    set(&mut cluster, away_from_new_zone(0..0, 400));
+    cluster.limit(Rate::per_minute(30.0));
+    cluster.add_store(4);
+    cluster.label(4, &[("zone", "new")]);
+    cluster.run_until(120_000, "the new store gets replicas", |cluster| cluster.holds_any(4));
+
+    (1..=400).for_each(|tables| set(&mut cluster, away_from_new_zone(0..tables, 400)));
+    let earlier = cluster.operator_log().count();
+    cluster.run_until(600_000, "the new store is empty again", |cluster| !cluster.holds_any(4));
+    cluster.run(60_000);
+    let started = cluster.operator_log().skip(earlier).filter_map(|event| match &event.what {
+        OperatorChange::Created(operator) => Some(operator),
+        _ => None,
+    });
+    let mut steps = started.flat_map(|operator| &operator.steps).peekable();
+    assert!(steps.peek().is_some(), "the replicas were moved back");
+    assert!(!steps.any(|step| matches!(step, Step::AddLearner(peer) if peer.store == StoreId(4))));
 }

@@ -50,7 +50,7 @@ impl Cluster {
                 tokio::task::yield_now().await;
             }
             let (stores, ranges) = (group.stores(), present.compiled.group_ranges(&group.id));
-            let (regions, gathered) = self.count_gathered(ranges, &stores, passes).await;
+            let (regions, gathered) = self.count_gathered(&ranges, &stores, passes).await;
             let phase = if ranges.is_empty() || !working.are_available(&stores) {
                 GroupPhase::Pending
             } else if regions > 0 && regions == gathered {

@@ -55,9 +55,8 @@ enum LastUpdate {
     Unfinished,
 }
 
-/// A change that has been checked and compiled, but not written yet.
+/// A change that has been checked, but not written yet.
 struct PreparedChange {
-    present: PresentLabels,
     txn: Txn,
     summary: ChangeSummary,
 }
@@ -173,11 +172,7 @@ impl RegionLabelOwner {
     /// again.
     async fn update_planner(&self, mut last_update: MutexGuard<'_, LastUpdate>) {
         let previous = std::mem::replace(&mut *last_update, LastUpdate::Unfinished);
-        let update = async {
-            let stored = self.read(previous).await?;
-            self.send_to_planner(compute_in_place(|| self.compile(stored.set(), &stored))?).await
-        };
-        match update.await {
+        match self.send_to_planner(previous).await {
             Ok(()) => *last_update = LastUpdate::Finished,
             Err(error) => warn!(%error, "the label rules have not reached the planner yet"),
         }
@@ -196,12 +191,12 @@ impl RegionLabelOwner {
             // All of this is one computation, because each takes the other tasks of this thread to another
             // one.
             let prepared = compute_in_place(|| self.prepare(&stored, &edit))?;
-            let Some(PreparedChange { present, txn, summary }) = prepared else { return Ok(()) };
+            let Some(PreparedChange { txn, summary }) = prepared else { return Ok(()) };
 
             *last_update = LastUpdate::Unfinished;
             if self.writer.write(txn, &[], &author.audit).await? {
                 summary.log(author);
-                self.send_to_planner(present).await?;
+                self.send_to_planner(LastUpdate::Finished).await?;
                 *last_update = LastUpdate::Finished;
                 return Ok(());
             }
@@ -216,8 +211,8 @@ impl RegionLabelOwner {
         edit: &impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError>,
     ) -> Result<Option<PreparedChange>, RuleChangeError> {
         let Some(after) = self.edited(stored.set(), edit)? else { return Ok(None) };
+        self.compile(&after, stored)?;
         Ok(Some(PreparedChange {
-            present: self.compile(&after, stored)?,
             txn: stored.txn(&self.keys, &after)?,
             summary: ChangeSummary::of(stored.set(), &after),
         }))
@@ -238,11 +233,8 @@ impl RegionLabelOwner {
 
         let has_encoded_keys =
             matches!(self.replicated_config.now().pd_server.key_type.as_str(), "table" | "txn");
-        for rule in after.changed_since(before) {
-            rule.to_rule()?;
-            if has_encoded_keys {
-                rule.check_encoding()?;
-            }
+        if has_encoded_keys {
+            after.changed_since(before).try_for_each(|rule| rule.check_encoding())?;
         }
         if let Some(text) = after.exceeded_limit(before) {
             return Err(RuleChangeError::TooLarge(text));
@@ -265,7 +257,10 @@ impl RegionLabelOwner {
         self.present().updated(set, stored.keyspaces(), key_mode, now_ms)
     }
 
-    async fn send_to_planner(&self, present: PresentLabels) -> Result<(), RuleChangeError> {
+    /// The planner gets the rules as they are read back, so that it shares them with the records.
+    async fn send_to_planner(&self, last_update: LastUpdate) -> Result<(), RuleChangeError> {
+        let stored = self.read(last_update).await?;
+        let present = compute_in_place(|| self.compile(stored.set(), &stored))?;
         let labels = Arc::clone(&present.compiled);
         let replace = move |planner: &mut Planner, now: Time| planner.handle_labels(now, labels);
         requests::plan(&self.requests, replace).await?;
@@ -325,9 +320,9 @@ pub(super) fn key_mode(replicated_config: &ReplicatedConfig) -> KeyMode {
 
 impl ChangeSummary {
     fn of(before: &LabelSet, after: &LabelSet) -> Self {
-        let set: Vec<_> = after.changed_since(before).map(|rule| &rule.id).collect();
+        let set: Vec<_> = after.changed_since(before).map(|rule| rule.id).collect();
         let deleted: Vec<_> = before.missing_in(after).collect();
-        let first = set.first().or(deleted.first()).map_or("", |id| id.as_str());
+        let first = set.first().map(String::as_str).or(deleted.first().copied()).unwrap_or_default();
         Self {
             set: set.len(),
             deleted: deleted.len(),

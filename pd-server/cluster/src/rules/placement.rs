@@ -43,13 +43,19 @@ pub enum RuleChangeError {
     #[error(transparent)]
     Labels(#[from] LabelsOverlap),
     #[error(transparent)]
-    Affinity(#[from] AffinityError),
+    Affinity(AffinityError),
     #[error("cannot write the rules: {0}")]
     Write(#[from] KvError),
     #[error("the rules were changed concurrently; try again")]
     Contended,
     #[error(transparent)]
     Call(#[from] CallError),
+}
+
+impl From<AffinityError> for RuleChangeError {
+    fn from(error: AffinityError) -> Self {
+        if let AffinityError::Rule(bad) = error { Self::Rule(bad) } else { Self::Affinity(error) }
+    }
 }
 
 pub(crate) struct PlacementRuleOwner {
@@ -75,7 +81,7 @@ struct Edited {
 }
 
 /// The new and changed rules that the planner must check, each as its record and in the form of the planner.
-type ChangedRules = Vec<(Arc<RuleRecord>, PlacementRule)>;
+type ChangedRules = Vec<(RuleRecord, PlacementRule)>;
 
 impl PlacementRuleOwner {
     /// Compiles the rules for a new leader term, which may take long. Also returns them for the planner.
@@ -118,20 +124,25 @@ impl PlacementRuleOwner {
         if followed.is_none() {
             self.writer.finish().await?;
         }
+        self.follow_finished(followed).await.map(drop)
+    }
+
+    /// The same when no write is unfinished. Returns the rules that newly lack stores.
+    async fn follow_finished(&self, followed: &mut Option<bool>) -> Result<Vec<Refusal>, RuleChangeError> {
         let settings = self.replicated_config.now();
         let stored = self.standby.rules.read(&self.keys).await?;
         if *followed == Some(is_enabled(&settings))
             && compute_in_place(|| *stored.set() == **self.current.load())
         {
-            return Ok(());
+            return Ok(Vec::new());
         }
         *followed = None;
         let compiled = compute_in_place(|| {
             compile_stored(&self.standby.compiled_rules.load(), stored.set(), &settings)
         })?;
-        self.apply(stored.set().clone(), compiled).await?;
+        let newly_short = self.apply(stored.set().clone(), compiled).await?;
         *followed = Some(is_enabled(&settings));
-        Ok(())
+        Ok(newly_short)
     }
 
     /// Changes the rules. `edit` runs again if another change came first. Returns the rules that newly lack
@@ -152,17 +163,16 @@ impl PlacementRuleOwner {
             // one.
             let prepared = compute_in_place(|| {
                 let Some(edited) = self.edited(stored.set(), &settings, &edit)? else { return Ok(None) };
-                let (txn, summary) =
-                    (stored.txn(&self.keys, &edited.after)?, summary(stored.set(), &edited.after));
-                Ok::<_, RuleChangeError>(Some((edited, txn, summary)))
+                let Edited { after, to_check, compiled } = edited;
+                let (txn, summary) = (stored.txn(&self.keys, &after)?, summary(stored.set(), &after));
+                Ok::<_, RuleChangeError>(Some((to_check, compiled.map(drop), txn, summary)))
             })?;
-            let Some((Edited { after, to_check, compiled }, mut txn, (set, deleted, first))) = prepared
-            else {
+            let Some((to_check, compiled, mut txn, (set, deleted, first))) = prepared else {
                 // An earlier attempt whose result was unknown may have stored the change.
                 return self.follow(&mut followed).await.map(|()| Vec::new());
             };
             self.check(to_check).await?;
-            let compiled = compiled?;
+            compiled?;
             if !stored.set().has_rules() {
                 // This stores the default rule for the first time, as it follows from the configuration. So
                 // the configuration must not have changed.
@@ -184,9 +194,8 @@ impl PlacementRuleOwner {
                     first,
                     "placement rules changed"
                 );
-                let newly_short = self.apply(after, compiled).await?;
-                *followed = Some(is_enabled(&settings));
-                return Ok(newly_short);
+                // The planner gets the rules as they are read back, so that it shares them with the records.
+                return self.follow_finished(&mut followed).await;
             }
             self.replicated_config.refreshed().await;
         }
@@ -319,7 +328,7 @@ fn edit_set(
         }
         // The planner's check depends only on these fields, and heartbeats wait while it runs.
         if demands.insert((rule.label_constraints.clone(), rule.is_witness, rule.count)) {
-            changed.push((Arc::clone(record), rule));
+            changed.push((record, rule));
         }
     }
     Ok(Some((after, changed)))

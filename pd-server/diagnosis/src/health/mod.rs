@@ -502,7 +502,7 @@ fn lasting_denials(cluster: &Cluster) -> Vec<String> {
         labels.set.rule(id).is_some_and(|rule| rule.labels.iter().all(|label| !label.ttl.is_empty()))
     };
     let denying = labels.compiled.limiting_rules().into_iter().filter(|rule| !expires(&rule.id));
-    denying.map(|rule| rule.id.clone()).collect()
+    denying.map(|rule| rule.id.to_string()).collect()
 }
 
 #[cfg(test)]

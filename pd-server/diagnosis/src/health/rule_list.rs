@@ -48,8 +48,9 @@ impl HealthMonitor {
             ..PlacementRule::new("pd", "default", TargetRole::Voter, config.max_replicas as i64)
         });
         let state = |rule: &PlacementRule| unmet.get(&(rule.group_id.clone(), rule.id.clone()));
+        let all = written.rules();
         let shown: Vec<&PlacementRule> = compute_in_place(|| {
-            let mut named = written.rules_where(is_named);
+            let mut named: Vec<_> = all.iter().filter(|rule| is_named(rule)).collect();
             named.extend(configured.as_ref().filter(|rule| is_named(rule)));
             let first = named.iter().filter(|rule| !unmet.is_empty() && state(rule).is_some());
             first.chain(named.iter().filter(|rule| state(rule).is_none())).take(limit).copied().collect()

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use axum::body::Body;
+use futures::{StreamExt, stream};
 use http::{HeaderValue, Response, StatusCode, header};
 use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
@@ -19,9 +20,41 @@ const STREAM: HeaderValue = HeaderValue::from_static("application/octet-stream")
 
 /// Most responses fit into this many bytes.
 const USUAL_RESPONSE_BYTES: usize = 1 << 10;
+/// A longer list is streamed, and so needs a permit for long responses.
+const WHOLE_ITEMS_MAX: usize = 1_024;
+/// The items in each further part of a streamed list.
+const PART_ITEMS: usize = 128;
 
 pub fn ok<T: Serialize>(value: &T) -> Response<Body> {
     with_status(StatusCode::OK, value)
+}
+
+/// The same text as [`ok`] gives for a list of these items. A long list is written while the client reads it.
+pub fn list<T: Serialize>(mut items: impl Iterator<Item = T> + Send + 'static) -> Response<Body> {
+    let first: Vec<T> = items.by_ref().take(WHOLE_ITEMS_MAX + 1).collect();
+    if first.len() <= WHOLE_ITEMS_MAX {
+        return ok(&first);
+    }
+    let first = list_part(b'[', &first);
+    let later = std::iter::from_fn(move || {
+        let part: Vec<T> = items.by_ref().take(PART_ITEMS).collect();
+        (!part.is_empty()).then(|| list_part(b',', &part))
+    });
+    let parts = [first].into_iter().chain(later).chain([Ok(b"\n]\n".to_vec())]);
+    // A client that reads fast never makes its connection wait, so other tasks would otherwise get no turn.
+    let parts = stream::iter(parts).then(async |part| {
+        tokio::task::yield_now().await;
+        part
+    });
+    with_type(StatusCode::OK, JSON, Body::from_stream(parts))
+}
+
+/// Some items of a list, after the character that precedes them.
+fn list_part<T: Serialize>(before: u8, items: &[T]) -> serde_json::Result<Vec<u8>> {
+    let mut text = serde_json::to_vec_pretty(items)?;
+    text[0] = before;
+    text.truncate(text.len() - "\n]".len());
+    Ok(text)
 }
 
 /// An error: its text as a JSON string.
@@ -108,4 +141,21 @@ struct InputError<'a> {
 struct InputData {
     #[serde(rename = "Offset", skip_serializing_if = "Option::is_none")]
     offset: Option<usize>,
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_streamed_list_has_the_text_of_a_whole_one() {
+        let text = async |response: Response<Body>| response.into_body().collect().await.unwrap().to_bytes();
+        for count in [0, 1, WHOLE_ITEMS_MAX, WHOLE_ITEMS_MAX + 1, WHOLE_ITEMS_MAX + 1 + PART_ITEMS, 2_000] {
+            let items: Vec<_> = (0..count).map(|n| json!({"id": n, "labels": [n]})).collect();
+            assert_eq!(text(ok(&items)).await, text(list(items.into_iter())).await, "{count} items");
+        }
+    }
 }

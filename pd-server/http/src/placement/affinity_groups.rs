@@ -226,6 +226,7 @@ fn wrong(error: &AffinityError) -> Response<Body> {
         AffinityError::BadId(_)
         | AffinityError::Content(_)
         | AffinityError::Empty(_)
+        | AffinityError::Rule(_)
         | AffinityError::InBoth(_) => StatusCode::BAD_REQUEST,
         AffinityError::Exists(_) => StatusCode::CONFLICT,
         AffinityError::NotFound(_) | AffinityError::NoRange(_) => StatusCode::NOT_FOUND,

@@ -55,19 +55,19 @@ fn present(session: &Session) -> Result<Arc<PresentLabels>, Response<Body>> {
 }
 
 async fn rules(session: Session) -> HttpResult {
-    Ok(json::ok(&present(&session)?.set.rules().collect::<Vec<_>>()))
+    Ok(json::list(present(&session)?.set.rules()))
 }
 
 /// The rules with the IDs in the body.
 async fn by_ids(session: Session, body: Bytes) -> HttpResult {
     let wanted: BTreeSet<String> = json_body::parse(&body).map_err(json::bad_body)?;
     let present = present(&session)?;
-    Ok(json::ok(&wanted.iter().filter_map(|id| present.set.rule(id)).collect::<Vec<_>>()))
+    Ok(json::list(wanted.into_iter().filter_map(move |id| present.set.rule(&id))))
 }
 
 async fn rule(session: Session, Path(id): Path<String>) -> HttpResult {
     match present(&session)?.set.rule(&id) {
-        Some(rule) => Ok(json::ok(rule)),
+        Some(rule) => Ok(json::ok(&rule)),
         None => Err(json::with_status(StatusCode::NOT_FOUND, &())),
     }
 }
@@ -92,8 +92,7 @@ async fn set_rule(session: Session, author: Author, body: Bytes) -> HttpResult {
     let done = json::ok(&"Update region label rule successfully.");
     let edit = move |set: &mut LabelSet, now_ms| -> Result<(), RuleChangeError> {
         rule.check_expiry(now_ms)?;
-        set.set(rule.clone().begun(now_ms));
-        Ok(())
+        Ok(set.set(rule.clone().begun(now_ms))?)
     };
     change(&session, author, false, done, edit).await
 }
@@ -107,7 +106,7 @@ async fn change_rules(session: Session, author: Author, body: Bytes) -> HttpResu
         }
         for rule in &sets {
             rule.check_expiry(now_ms)?;
-            set.set(rule.clone().begun(now_ms));
+            set.set(rule.clone().begun(now_ms))?;
         }
         Ok(())
     };

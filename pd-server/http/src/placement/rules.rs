@@ -101,14 +101,13 @@ fn present(session: &Session) -> Result<Arc<RuleSet>, Response<Body>> {
 }
 
 async fn rules(session: Session) -> HttpResult {
-    Ok(json::ok(&present(&session)?.rules()))
+    Ok(json::list(present(&session)?.rules()))
 }
 
 /// The rules of a group, or `null` if it has none.
 async fn of_group(session: Session, Path(name): Path<String>) -> HttpResult {
-    let present = present(&session)?;
-    let rules = present.rules_of(&name);
-    Ok(json::ok(&(!rules.is_empty()).then_some(rules)))
+    let rules = present(&session)?.rules_of(&name);
+    Ok(if rules.len() == 0 { json::ok(&()) } else { json::list(rules) })
 }
 
 /// The rules that apply to a Region, or `null` if it must be split first.
@@ -123,7 +122,7 @@ async fn of_region(session: Session, Path(id): Path<String>) -> HttpResult {
 async fn of_key(session: Session, Path(key): Path<String>) -> HttpResult {
     let key = query::hex_key(key.as_bytes()).map_err(json::bad_request)?;
     let set = present(&session)?;
-    let Ok(cluster) = session.cluster() else { return Ok(json::ok(&set.rules())) };
+    let Ok(cluster) = session.cluster() else { return Ok(json::list(set.rules())) };
     let planned = planned(&cluster).await?;
     // A range with only this key.
     let next = [key.as_slice(), b"\0"].concat();
@@ -136,15 +135,15 @@ async fn planned(cluster: &Cluster) -> Result<Arc<PlacementRules>, Response<Body
 }
 
 /// The rules that apply to a key range. `None` if there are several lists of rules.
-fn applied<'a>(
-    set: &'a RuleSet,
+fn applied(
+    set: &RuleSet,
     planned: &PlacementRules,
     start_key: &[u8],
     end_key: &[u8],
-) -> Option<Vec<&'a RuleRecord>> {
+) -> Option<Vec<RuleRecord>> {
     if planned.is_empty() {
         // The planner uses the rule that follows from the configuration.
-        return Some(set.rules());
+        return Some(set.rules().collect());
     }
     let rules = planned.applied_to(start_key, end_key)?;
     Some(rules.iter().filter_map(|rule| set.rule(&rule.name())).collect())
@@ -152,7 +151,7 @@ fn applied<'a>(
 
 async fn rule(session: Session, Path((group_id, id)): Path<(String, String)>) -> HttpResult {
     match present(&session)?.rule(&RuleName { group_id, id }) {
-        Some(rule) => Ok(json::ok(rule)),
+        Some(rule) => Ok(json::ok(&rule)),
         None => Err(json::error(StatusCode::NOT_FOUND, "[PD:placement:ErrRuleNotFound]rule not found")),
     }
 }
@@ -165,11 +164,11 @@ async fn group(session: Session, Path(id): Path<String>) -> HttpResult {
 }
 
 async fn groups(session: Session) -> HttpResult {
-    Ok(json::ok(&present(&session)?.groups()))
+    Ok(json::list(present(&session)?.groups().into_iter()))
 }
 
 async fn bundles(session: Session) -> HttpResult {
-    Ok(json::ok(&present(&session)?.bundles()))
+    Ok(json::list(present(&session)?.bundles()))
 }
 
 /// A group with its rules. The rules of an unknown group are `null`.
@@ -185,7 +184,7 @@ async fn fit(session: Session, Path(id): Path<String>) -> HttpResult {
     let set = cluster.placement_rules();
     let planned = cluster.plan(move |planner, now| {
         let rules = applied(&set, planner.rules(), &view.meta.start_key, &view.meta.end_key);
-        let rules: Vec<RuleRecord> = rules.into_iter().flatten().cloned().collect();
+        let rules = rules.unwrap_or_default();
         let fit = planner.region_fit(now, &view);
         let scores: Vec<u64> = rules
             .iter()

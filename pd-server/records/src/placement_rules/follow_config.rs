@@ -46,8 +46,8 @@ impl RuleSet {
     /// Edits the default rule as a change of the configuration does. A rule that cannot follow stays.
     pub fn follow_config(&mut self, before: &ClusterConfig, after: &ClusterConfig) {
         let (old, new) = (RuleRecord::of_config(before), RuleRecord::of_config(after));
-        let edited = self.rule(&old.name()).and_then(|rule| edit(rule, &old, &new).ok().flatten());
-        edited.into_iter().for_each(|rule| self.set_rule(rule));
+        let edited = self.rule(&old.name()).and_then(|rule| edit(&rule, &old, &new).ok().flatten());
+        edited.iter().for_each(|rule| drop(self.set_rule(rule)));
     }
 }
 

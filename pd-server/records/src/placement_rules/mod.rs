@@ -7,6 +7,7 @@
 
 mod compiled;
 mod follow_config;
+mod kept;
 mod record;
 mod rule_set;
 mod stored;
@@ -17,5 +18,5 @@ pub use record::{
     BadRule, Bundle, DEFAULT_GROUP, DEFAULT_ID, GroupRecord, RuleRecord, check_encoding, error_text, hex_key,
     is_default, or_default,
 };
-pub use rule_set::{BYTES_MAX, RULES_MAX, RuleSet};
+pub use rule_set::RuleSet;
 pub use stored::StoredRules;

@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use pd_kv::redaction;
-use scheduler::{
-    ConstraintOp, KeyRange, LabelConstraint, PlacementRule, RuleError, RuleGroup, RuleName, TargetRole,
-};
+use scheduler::{ConstraintOp, KeyRange, LabelConstraint, PlacementRule, RuleError, RuleName, TargetRole};
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub const DEFAULT_GROUP: &str = "pd";
@@ -104,14 +102,6 @@ impl RuleRecord {
     #[must_use]
     pub fn is_default_rule(&self) -> bool {
         self.group_id == DEFAULT_GROUP && self.id == DEFAULT_ID
-    }
-
-    /// True if the user wrote the same rule. The version and the time of creation do not count.
-    #[must_use]
-    pub(crate) fn is_same_rule(&self, other: &RuleRecord) -> bool {
-        let counted =
-            RuleRecord { version: self.version, create_timestamp: self.create_timestamp, ..other.clone() };
-        *self == counted
     }
 
     /// Checks the rule and converts it for the planner. The checks have the order and the texts of tikv/pd.
@@ -217,11 +207,6 @@ impl GroupRecord {
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.index == 0 && !self.is_override
-    }
-
-    #[must_use]
-    pub(crate) fn to_group(&self) -> RuleGroup {
-        RuleGroup { id: self.id.clone(), index: self.index, is_override: self.is_override }
     }
 }
 

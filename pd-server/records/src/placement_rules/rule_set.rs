@@ -4,27 +4,42 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use scheduler::{RuleName, differences};
+use scheduler::{RankedRule, RuleContents, RuleName, differences};
 
+use super::kept::KeptRule;
 use super::record::{BadRule, Bundle, DEFAULT_GROUP, DEFAULT_ID, GroupRecord, RuleRecord};
 use crate::config::ClusterConfig;
 
 /// Most placement rules and groups. TiDB sets one group and a few rules for each table and partition with a
-/// placement policy, and one more rule for TiFlash replicas. This leaves room for well over 100,000 of them.
-pub const RULES_MAX: usize = 1_000_000;
-/// Most bytes of all rules and groups.
-pub const BYTES_MAX: usize = 512 << 20;
+/// placement policy, and one more rule for TiFlash replicas. The largest clusters have 3 million tables.
+const RULES_MAX: usize = 16_000_000;
+/// Most bytes of the records of all rules and groups.
+const BYTES_MAX: usize = 4 << 30;
 
-/// The rules and groups of a cluster. A copy is cheap, because it shares the rules.
+/// The rules and groups of a cluster, by their names. A copy is cheap, because it shares the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSet {
-    rules: OrdMap<RuleName, Arc<RuleRecord>>,
+    rules: OrdMap<Arc<RuleName>, KeptRule>,
     /// Only groups with an index or an override. The others need no record.
-    groups: OrdMap<String, GroupRecord>,
+    groups: OrdMap<Arc<str>, GroupRank>,
+    contents: RuleContents,
     /// The number of groups with a record or with rules.
     group_count: usize,
     /// Roughly the size of all records.
     bytes: usize,
+}
+
+/// A group's record without its ID.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct GroupRank {
+    index: i64,
+    is_override: bool,
+}
+
+impl GroupRank {
+    pub fn record(self, id: &str) -> GroupRecord {
+        GroupRecord { id: id.to_owned(), index: self.index, is_override: self.is_override }
+    }
 }
 
 impl RuleRecord {
@@ -61,29 +76,29 @@ impl RuleSet {
     pub fn with_default(&self, config: &ClusterConfig) -> RuleSet {
         let mut set = self.clone();
         if !set.has_rules() {
-            set.set_rule(RuleRecord::of_config(config));
+            // Only a configuration without replicas fails, and no member accepts one.
+            let _ = set.set_rule(&RuleRecord::of_config(config));
         }
         set
     }
 
-    /// All rules, in the order in which they apply.
-    #[must_use]
-    pub fn rules(&self) -> Vec<&RuleRecord> {
-        let index = |rule: &RuleRecord| self.groups.get(&rule.group_id).map_or(0, |group| group.index);
-        let mut rules: Vec<(i64, &RuleRecord)> =
-            self.rules.values().map(|rule| (index(rule), &**rule)).collect();
-        // The sort is stable, and the rules are already sorted by ID.
-        rules.sort_by_key(|(group_index, rule)| (*group_index, &rule.group_id, rule.index));
-        rules.into_iter().map(|(_, rule)| rule).collect()
+    /// All rules, in the order in which they apply. Like the other lists, it builds each record when it is read.
+    pub fn rules(&self) -> impl Iterator<Item = RuleRecord> + use<> {
+        self.in_order(self.rules.values().collect())
     }
 
     /// The rules of a group, in the order in which they apply.
-    #[must_use]
-    pub fn rules_of(&self, group_id: &str) -> Vec<&RuleRecord> {
-        let mut rules: Vec<&RuleRecord> = self.with_prefix(group_id, "").collect();
+    pub fn rules_of(&self, group_id: &str) -> impl ExactSizeIterator<Item = RuleRecord> + use<> {
+        self.in_order(self.with_prefix(group_id, "").collect())
+    }
+
+    fn in_order(&self, by_name: Vec<&KeptRule>) -> impl ExactSizeIterator<Item = RuleRecord> + use<> {
+        let ranked = by_name.into_iter().map(|kept| (self.rank(&kept.rule.name.group_id).index, kept));
+        let mut rules: Vec<(i64, &KeptRule)> = ranked.collect();
         // The sort is stable, and the rules are already sorted by ID.
-        rules.sort_by_key(|rule| rule.index);
-        rules
+        rules.sort_by_key(|(group_index, kept)| (*group_index, &kept.rule.name.group_id, kept.rule.index));
+        let rules: Vec<KeptRule> = rules.into_iter().map(|(_, kept)| kept.clone()).collect();
+        rules.into_iter().map(|kept| kept.record())
     }
 
     /// The rules of a group whose ID begins with `prefix`.
@@ -91,62 +106,66 @@ impl RuleSet {
         &'a self,
         group_id: &'n str,
         prefix: &'n str,
-    ) -> impl Iterator<Item = &'a RuleRecord> + use<'a, 'n> {
+    ) -> impl Iterator<Item = &'a KeptRule> + use<'a, 'n> {
         let first = RuleName { group_id: group_id.to_owned(), id: prefix.to_owned() };
-        let from_first = self.rules.range(first..).map(|(_, rule)| &**rule);
-        from_first.take_while(move |rule| rule.group_id == group_id && rule.id.starts_with(prefix))
-    }
-
-    /// The rules that are written for all keys.
-    pub fn for_all_keys(&self) -> impl Iterator<Item = &RuleRecord> {
-        let rules = self.rules.values().map(|rule| &**rule);
-        rules.filter(|rule| rule.start_key.is_empty() && rule.end_key.is_empty())
+        let from_first = self.rules.range(first..);
+        let named =
+            from_first.take_while(move |(name, _)| name.group_id == group_id && name.id.starts_with(prefix));
+        named.map(|(_, kept)| kept)
     }
 
     #[must_use]
-    pub fn rule(&self, name: &RuleName) -> Option<&RuleRecord> {
-        self.rules.get(name).map(|rule| &**rule)
+    pub fn rule(&self, name: &RuleName) -> Option<RuleRecord> {
+        self.rules.get(name).map(KeptRule::record)
+    }
+
+    fn rank(&self, group_id: &str) -> GroupRank {
+        self.groups.get(group_id).copied().unwrap_or_default()
     }
 
     /// The groups with a record or with rules, in the order in which they apply.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupRecord> {
-        let record = |id: &String| self.groups.get(id).cloned().unwrap_or_else(|| GroupRecord::plain(id));
-        let mut groups: Vec<GroupRecord> = self.group_ids().into_iter().map(record).collect();
+        let mut groups: Vec<GroupRecord> =
+            self.group_ids().into_iter().map(|id| self.rank(id).record(id)).collect();
         // The sort is stable, and the groups are already sorted by ID.
         groups.sort_by_key(|group| group.index);
         groups
     }
 
-    fn group_ids(&self) -> BTreeSet<&String> {
-        self.rules.keys().map(|name| &name.group_id).chain(self.groups.keys()).collect()
+    fn group_ids(&self) -> BTreeSet<&str> {
+        self.rules
+            .keys()
+            .map(|name| name.group_id.as_str())
+            .chain(self.groups.keys().map(|id| &**id))
+            .collect()
     }
 
     fn has_group(&self, id: &str) -> bool {
-        self.groups.contains_key(id) || self.with_prefix(id, "").next().is_some()
+        let first = || self.rules.get_next(&RuleName { group_id: id.to_owned(), id: String::new() });
+        self.groups.contains_key(id) || first().is_some_and(|(name, _)| name.group_id == id)
     }
 
     /// A group with a record or with rules.
     #[must_use]
     pub fn group(&self, id: &str) -> Option<GroupRecord> {
-        let plain = || self.has_group(id).then(|| GroupRecord::plain(id));
-        self.groups.get(id).cloned().or_else(plain)
+        self.has_group(id).then(|| self.rank(id).record(id))
     }
 
     /// All groups with their rules.
-    #[must_use]
-    pub fn bundles(&self) -> Vec<Bundle> {
-        self.groups().into_iter().map(|group| self.bundle_of(group)).collect()
+    pub fn bundles(&self) -> impl Iterator<Item = Bundle> + use<> {
+        let set = self.clone();
+        self.groups().into_iter().map(move |group| set.bundle_of(group))
     }
 
     /// A group with its rules. An unknown group has none.
     #[must_use]
     pub fn bundle(&self, id: &str) -> Bundle {
-        self.bundle_of(self.group(id).unwrap_or_else(|| GroupRecord::plain(id)))
+        self.bundle_of(self.rank(id).record(id))
     }
 
     fn bundle_of(&self, group: GroupRecord) -> Bundle {
-        let rules: Vec<RuleRecord> = self.rules_of(&group.id).into_iter().cloned().collect();
+        let rules: Vec<RuleRecord> = self.rules_of(&group.id).collect();
         Bundle {
             group_id: group.id,
             group_index: group.index,
@@ -167,24 +186,34 @@ impl RuleSet {
         }
     }
 
-    /// Adds a rule, or replaces the one with the same name.
-    pub fn set_rule(&mut self, rule: RuleRecord) {
+    /// Checks a rule, and adds it or replaces the one with the same name.
+    pub fn set_rule(&mut self, rule: &RuleRecord) -> Result<(), BadRule> {
+        let kept = KeptRule::new(rule, &mut self.contents)?;
         self.group_count += usize::from(!self.has_group(&rule.group_id));
         self.bytes += rule.bytes();
-        self.bytes -= self.rules.insert(rule.name(), Arc::new(rule)).map_or(0, |old| old.bytes());
+        if let Some(old) = self.rules.insert(Arc::clone(&kept.rule.name), kept) {
+            self.release(&old);
+        }
+        Ok(())
+    }
+
+    fn release(&mut self, old: &KeptRule) {
+        self.bytes -= old.record().bytes();
+        self.contents.release(&old.rule);
     }
 
     /// Deletes a rule. It is no error if there is none.
     pub fn delete_rule(&mut self, name: &RuleName) {
         if let Some(old) = self.rules.remove(name) {
             self.group_count -= usize::from(!self.has_group(&name.group_id));
-            self.bytes -= old.bytes();
+            self.release(&old);
         }
     }
 
     /// Deletes the rules of a group whose ID begins with `prefix`.
     pub fn delete_rules(&mut self, group_id: &str, prefix: &str) {
-        let deleted: Vec<RuleName> = self.with_prefix(group_id, prefix).map(RuleRecord::name).collect();
+        let deleted: Vec<_> =
+            self.with_prefix(group_id, prefix).map(|kept| Arc::clone(&kept.rule.name)).collect();
         deleted.iter().for_each(|name| self.delete_rule(name));
     }
 
@@ -197,7 +226,8 @@ impl RuleSet {
         if !group.is_plain() {
             self.group_count += usize::from(!self.has_group(&group.id));
             self.bytes += group_bytes(&group.id);
-            self.groups.insert(group.id.clone(), group);
+            self.groups
+                .insert(group.id.into(), GroupRank { index: group.index, is_override: group.is_override });
         }
         Ok(())
     }
@@ -254,7 +284,7 @@ impl RuleSet {
                     format!("rule group {} does not match group ID {}", rule.group_id, bundle.group_id);
                 return Err(rule.wrong("group_id", &problem));
             }
-            self.set_rule(rule);
+            self.set_rule(&rule)?;
         }
         Ok(())
     }
@@ -263,34 +293,51 @@ impl RuleSet {
     /// rule that was set again without a change stays as it was.
     pub fn count_versions(&mut self, before: &RuleSet, now_s: u64) {
         let edited = self.rules.clone();
-        for (_, old, new) in differences(&before.rules, &edited) {
-            let Some(new) = new else { continue };
-            self.set_rule(match old {
-                Some(old) if old.is_same_rule(new) => RuleRecord::clone(old),
-                _ => RuleRecord {
-                    version: old.map_or(0, |old| old.version + 1),
-                    create_timestamp: old.map_or(now_s, |old| old.create_timestamp),
-                    ..RuleRecord::clone(new)
-                },
-            });
+        for (name, old, _) in differences(&before.rules, &edited) {
+            let Some(new) = self.rules.get_mut(name) else { continue };
+            new.version = old.map_or(0, |old| old.version.saturating_add(u64::from(!old.is_same_rule(new))));
+            new.create_timestamp = old.map_or(now_s, |old| old.create_timestamp);
         }
     }
 
     /// The rules that `before` lacks or has in another form.
-    pub fn changed_since<'a>(&'a self, before: &'a RuleSet) -> impl Iterator<Item = &'a Arc<RuleRecord>> {
-        differences(&before.rules, &self.rules).filter_map(|(_, _, new)| new)
+    pub fn changed_since<'a>(&'a self, before: &'a RuleSet) -> impl Iterator<Item = RuleRecord> {
+        differences(&before.rules, &self.rules).filter_map(|(_, _, new)| new.map(KeptRule::record))
     }
 
     /// The names of the rules that `after` lacks.
     pub fn missing_in<'a>(&'a self, after: &'a RuleSet) -> impl Iterator<Item = &'a RuleName> {
-        differences(&self.rules, &after.rules).filter(|(_, _, new)| new.is_none()).map(|(name, ..)| name)
+        differences(&self.rules, &after.rules).filter(|(_, _, new)| new.is_none()).map(|(name, ..)| &**name)
     }
 
-    pub(super) fn group_records(&self) -> &OrdMap<String, GroupRecord> {
+    /// The rules that the planner must remove to get from `before` to this set, and those that it must add.
+    pub(super) fn ranked_changes(&self, before: &RuleSet) -> (Vec<RankedRule>, Vec<RankedRule>) {
+        let (mut removed, mut added) = (Vec::new(), Vec::new());
+        for (id, ..) in differences(&before.groups, &self.groups).filter(|_| before.has_rules()) {
+            let unchanged =
+                before.with_prefix(id, "").filter(|old| self.rules.get(&old.rule.name) == Some(old));
+            for kept in unchanged {
+                removed.push(before.ranked(kept));
+                added.push(self.ranked(kept));
+            }
+        }
+        for (_, old, new) in differences(&before.rules, &self.rules) {
+            removed.extend(old.map(|old| before.ranked(old)));
+            added.extend(new.map(|new| self.ranked(new)));
+        }
+        (removed, added)
+    }
+
+    fn ranked(&self, kept: &KeptRule) -> RankedRule {
+        let GroupRank { index, is_override } = self.rank(&kept.rule.name.group_id);
+        RankedRule { rule: Arc::clone(&kept.rule), group_index: index, group_overrides: is_override }
+    }
+
+    pub(super) fn group_records(&self) -> &OrdMap<Arc<str>, GroupRank> {
         &self.groups
     }
 
-    pub(super) fn rule_records(&self) -> &OrdMap<RuleName, Arc<RuleRecord>> {
+    pub(super) fn rule_records(&self) -> &OrdMap<Arc<RuleName>, KeptRule> {
         &self.rules
     }
 
@@ -302,9 +349,9 @@ impl RuleSet {
         if count > RULES_MAX && count > before.count() {
             return Some(format!("{count} placement rules and groups are too many: at most {RULES_MAX}"));
         }
-        let limit = BYTES_MAX >> 20;
+        let limit = BYTES_MAX >> 30;
         let is_too_large = self.bytes > BYTES_MAX && self.bytes > before.bytes;
-        is_too_large.then(|| format!("the placement rules are too large: at most {limit} MiB"))
+        is_too_large.then(|| format!("the placement rules are too large: at most {limit} GiB"))
     }
 
     fn count(&self) -> usize {
@@ -330,7 +377,7 @@ mod tests {
     }
 
     fn names(set: &RuleSet) -> Vec<String> {
-        set.rules().into_iter().map(|rule| rule.name().to_string()).collect()
+        set.rules().map(|rule| rule.name().to_string()).collect()
     }
 
     fn bundle(json: serde_json::Value) -> Bundle {
@@ -341,9 +388,9 @@ mod tests {
     fn rules_are_sorted_by_group_then_index_then_id() {
         let mut set = RuleSet::default();
         for (group, id) in [("b", "2"), ("b", "1"), ("a", "1")] {
-            set.set_rule(rule(group, id, 1));
+            set.set_rule(&rule(group, id, 1)).unwrap();
         }
-        set.set_rule(RuleRecord { index: -1, ..rule("b", "3", 1) });
+        set.set_rule(&RuleRecord { index: -1, ..rule("b", "3", 1) }).unwrap();
         assert_eq!(names(&set), ["a/1", "b/3", "b/1", "b/2"]);
         set.set_group(GroupRecord { id: "a".to_owned(), index: 5, is_override: false }).unwrap();
         assert_eq!(names(&set), ["b/3", "b/1", "b/2", "a/1"]);
@@ -359,8 +406,8 @@ mod tests {
     #[test]
     fn bundles_replace_their_groups_or_all() {
         let mut set = RuleSet::default();
-        set.set_rule(rule("pd", "default", 3));
-        set.set_rule(rule("t", "old", 1));
+        set.set_rule(&rule("pd", "default", 3)).unwrap();
+        set.set_rule(&rule("t", "old", 1)).unwrap();
         let new = bundle(
             json!({"group_id": "t", "group_index": 4, "rules": [{"id": "new", "role": "voter", "count": 2}]}),
         );
@@ -380,13 +427,13 @@ mod tests {
     #[test]
     fn a_version_counts_the_changes_of_a_rule() {
         let mut first = RuleSet::default();
-        first.set_rule(rule("t", "a", 1));
+        first.set_rule(&rule("t", "a", 1)).unwrap();
         first.count_versions(&RuleSet::default(), 100);
         let mut second = first.clone();
-        second.set_rule(rule("t", "a", 1));
+        second.set_rule(&rule("t", "a", 1)).unwrap();
         second.count_versions(&first, 200);
         assert_eq!(second, first, "nothing has changed");
-        second.set_rule(rule("t", "a", 2));
+        second.set_rule(&rule("t", "a", 2)).unwrap();
         second.count_versions(&first, 200);
         let changed: Vec<_> = second.changed_since(&first).collect();
         assert_eq!((changed.len(), changed[0].version, changed[0].create_timestamp), (1, 1, 100));
@@ -400,17 +447,18 @@ mod tests {
             let (mut set, mut compiled) = (RuleSet::default(), CompiledRules::default());
             for (edit, group, id, n) in edits {
                 match edit {
-                    0..3 => set.set_rule(rule(&group, &id, n + 1)),
+                    0..3 => set.set_rule(&rule(&group, &id, n + 1)).unwrap(),
                     3 => set.delete_rules(&group, &id),
                     4 => set.set_group(GroupRecord { id: group, index: n, is_override: n == 2 }).unwrap(),
                     5 => set.delete_groups(|other| other == group),
                     _ => set.reset_group(&group),
                 }
-                let bytes = set.rules.values().map(|rule| rule.bytes());
+                let bytes = set.rules().map(|rule| rule.bytes());
                 let bytes: usize = bytes.chain(set.groups.keys().map(|id| group_bytes(id))).sum();
                 prop_assert_eq!((set.group_count, set.bytes), (set.groups().len(), bytes));
                 compiled = compiled.updated(&set).unwrap();
                 prop_assert_eq!(compiled.rules().clone(), CompiledRules::default().updated(&set).unwrap().rules().clone());
+                prop_assert_eq!(&compiled.rules().rules(), &set.rules().map(|rule| rule.to_rule().unwrap()).collect::<Vec<_>>());
             }
         }
     }

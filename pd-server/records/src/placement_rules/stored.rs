@@ -1,5 +1,7 @@
 //! Placement rules in the replicated state.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, KeyValue, KvError, Txn};
@@ -9,14 +11,13 @@ use tracing::warn;
 use super::record::{GroupRecord, RuleRecord};
 use super::rule_set::RuleSet;
 use crate::mirror::Records;
-use crate::revisions::RecordRevisions;
+use crate::revisions::NewestRevision;
 
-/// The stored rules, with the revision of each record. A change is written only if its records still have
-/// these revisions.
+/// The stored rules. A change is written only if nobody has written its records since they were read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredRules {
     set: RuleSet,
-    revisions: RecordRevisions,
+    revision: NewestRevision,
 }
 
 impl Records for StoredRules {
@@ -44,7 +45,7 @@ impl Records for StoredRules {
             let key = String::from_utf8_lossy(key).into_owned();
             warn!(key, problem, "the record of a placement rule is corrupt and was skipped");
         }
-        self.revisions.note(key, record);
+        self.revision.note(record);
     }
 }
 
@@ -56,13 +57,19 @@ impl StoredRules {
 
     /// The transaction that turns the stored rules into `set`.
     pub fn txn(&self, keys: &Keys, set: &RuleSet) -> Result<Txn, KvError> {
-        let rule_key = |name: &RuleName| keys.placement_rule(&name.group_id, &name.id);
+        let rule_key = |name: &Arc<RuleName>| keys.placement_rule(&name.group_id, &name.id);
         let (old, new) = (self.set.rule_records(), set.rule_records());
         let rules = self
-            .revisions
-            .replace(Txn::default(), old, new, rule_key, |rule| serde_json::to_string(&**rule))?;
+            .revision
+            .replace(Txn::default(), old, new, rule_key, |_, rule| serde_json::to_string(&rule.record()))?;
         let (old, new) = (self.set.group_records(), set.group_records());
-        self.revisions.replace(rules, old, new, |id| keys.rule_group(id), serde_json::to_string)
+        self.revision.replace(
+            rules,
+            old,
+            new,
+            |id| keys.rule_group(id),
+            |id, rank| serde_json::to_string(&rank.record(id)),
+        )
     }
 }
 
@@ -78,9 +85,7 @@ fn read_rule(set: &mut RuleSet, keys: &Keys, key: &Bytes, value: &[u8]) -> Resul
     if keys.placement_rule(&rule.group_id, &rule.id) != *key {
         return Err(format!("it belongs to rule {}", rule.name()));
     }
-    rule.to_rule().map_err(|error| error.to_string())?;
-    set.set_rule(rule);
-    Ok(())
+    set.set_rule(&rule).map_err(|error| error.to_string())
 }
 
 fn read_group(set: &mut RuleSet, keys: &Keys, key: &Bytes, value: &[u8]) -> Result<(), String> {
@@ -119,11 +124,16 @@ mod tests {
         let keys = Keys::new(7);
         let mut stored = StoredRules::default();
         let mut set = RuleSet::default();
-        set.set_rule(rule("a"));
-        set.set_rule(rule("b"));
+        set.set_rule(&rule("a")).unwrap();
+        set.set_rule(&rule("b")).unwrap();
         let txn = stored.txn(&keys, &set).unwrap();
         let key = |id: &str| keys.placement_rule("t", id);
-        assert_eq!(txn.compares, [Compare::absent(key("a")), Compare::absent(key("b"))]);
+        let before = |revision, key| Compare {
+            key,
+            relation: Relation::Less,
+            target: Target::Mod(Revision(revision)),
+        };
+        assert_eq!(txn.compares, [before(1, key("a")), before(1, key("b"))]);
         write(&mut stored, &keys, &txn, Revision(9));
         assert_eq!(stored.txn(&keys, &set).unwrap(), Txn::default());
 
@@ -132,8 +142,7 @@ mod tests {
         let txn = stored.txn(&keys, &set).unwrap();
         let group = r#"{"id":"t","index":2,"override":true}"#;
         assert_eq!(txn.then, [Op::delete(key("a")), Op::put(keys.rule_group("t"), group)]);
-        let seen = Compare { key: key("a"), relation: Relation::Equal, target: Target::Mod(Revision(9)) };
-        assert_eq!(txn.compares, [seen, Compare::absent(keys.rule_group("t"))]);
+        assert_eq!(txn.compares, [before(10, key("a")), before(10, keys.rule_group("t"))]);
         write(&mut stored, &keys, &txn, Revision(10));
         assert_eq!(*stored.set(), set);
     }

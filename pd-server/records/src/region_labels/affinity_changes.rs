@@ -7,6 +7,7 @@ use scheduler::StoreId;
 use super::affinity_group::{self, AffinityError, AffinityGroupRecord};
 use super::label_set::LabelSet;
 use super::record::KeyRangeRecord;
+use crate::placement_rules::BadRule;
 
 pub type GroupRanges = BTreeMap<String, Vec<KeyRangeRecord>>;
 
@@ -33,7 +34,7 @@ impl LabelSet {
                 return Err(AffinityError::Content(format!("no key ranges provided for group {id}")));
             }
             self.set_group(group);
-            self.set(affinity_group::rule_of(id, ranges.clone()));
+            self.set(affinity_group::rule_of(id, ranges.clone()))?;
         }
         self.check_overlaps()
     }
@@ -88,11 +89,11 @@ impl LabelSet {
             for range in ranges {
                 left.remove(&plain_keys(range)).ok_or_else(|| AffinityError::NoRange(id.clone()))?;
             }
-            self.set_ranges(id, left.into_values().collect());
+            self.set_ranges(id, left.into_values().collect())?;
         }
         for (id, ranges) in add {
             let all = [self.ranges_of(id), ranges.clone()].concat();
-            self.set_ranges(id, all);
+            self.set_ranges(id, all)?;
         }
         self.check_overlaps()
     }
@@ -119,29 +120,21 @@ impl LabelSet {
     }
 
     fn ranges_of(&self, id: &str) -> Vec<KeyRangeRecord> {
-        self.rule(&affinity_group::rule_id(id)).map(|rule| rule.data.clone()).unwrap_or_default()
+        self.rule(&affinity_group::rule_id(id)).map(|rule| rule.data).unwrap_or_default()
     }
 
-    fn set_ranges(&mut self, id: &str, ranges: Vec<KeyRangeRecord>) {
-        if ranges.is_empty() {
-            self.delete(&affinity_group::rule_id(id));
-        } else {
-            self.set(affinity_group::rule_of(id, ranges));
-        }
+    fn set_ranges(&mut self, id: &str, ranges: Vec<KeyRangeRecord>) -> Result<(), BadRule> {
+        self.delete(&affinity_group::rule_id(id));
+        if ranges.is_empty() { Ok(()) } else { self.set(affinity_group::rule_of(id, ranges)) }
     }
 
     /// Checks that no key belongs to two groups, or twice to one.
     fn check_overlaps(&self) -> Result<(), AffinityError> {
-        let mut all: Vec<(Vec<u8>, Vec<u8>, &str)> = Vec::new();
+        let mut all: Vec<(&[u8], &[u8], &str)> = Vec::new();
         let prefix = affinity_group::rule_id("");
         for rule in self.with_prefix(&prefix) {
             let Some(group) = affinity_group::group_of(rule) else { continue };
-            for range in &rule.data {
-                // A key that is not valid hex is rejected later, when its rule is checked.
-                if let (Ok(start), Ok(end)) = (hex::decode(&range.start_key), hex::decode(&range.end_key)) {
-                    all.push((start, end, group));
-                }
-            }
+            all.extend(rule.ranges.iter().map(|(start, end)| (&**start, &**end, group)));
         }
         all.sort_unstable();
         for pair in all.windows(2) {
@@ -264,7 +257,7 @@ mod tests {
         set.accept_stores("t9", &[], &stores([7, 8, 9]));
         assert!(set.place_group("t9", 1, &[1]).unwrap_err().to_string().contains("not found"));
         let present = PresentLabels::default().updated(&set, &OrdSet::new(), KeyMode::Txn, 0).unwrap();
-        let group = present.compiled.rules().find_map(|rule| rule.affinity.as_ref()).unwrap();
+        let group = present.compiled.rules().into_iter().find_map(|rule| rule.affinity).unwrap();
         assert_eq!((group.id.as_str(), group.stores.as_slice()), ("t1", &stores([2, 3, 4])[..]));
     }
 }

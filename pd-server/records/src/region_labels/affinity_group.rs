@@ -1,11 +1,11 @@
 //! Affinity groups in the JSON form of tikv/pd. A group has two records. This one names its stores, and a
 //! label rule has its key ranges.
 
-use scheduler::StoreId;
+use scheduler::{CompactLabelRule, StoreId};
 use serde::{Deserialize, Serialize};
 
 use super::record::{KeyRangeRecord, LabelRuleRecord};
-use crate::placement_rules::{is_default, or_default};
+use crate::placement_rules::{BadRule, is_default, or_default};
 
 /// The key of the label, and the start of the ID of the label rule.
 const LABEL: &str = "affinity_group";
@@ -49,6 +49,9 @@ pub enum AffinityError {
     /// The group exists, but does not have the key range that is to be removed.
     #[error("[PD:affinity:ErrAffinityGroupNotFound]affinity group {0} does not have one of the key ranges")]
     NoRange(String),
+    /// A key range is wrong.
+    #[error(transparent)]
+    Rule(#[from] BadRule),
 }
 
 impl AffinityGroupRecord {
@@ -108,9 +111,9 @@ pub fn rule_id(group: &str) -> String {
     format!("{LABEL}/{group}")
 }
 
-pub fn group_of(rule: &LabelRuleRecord) -> Option<&str> {
+pub fn group_of(rule: &CompactLabelRule) -> Option<&str> {
     let group = rule.id.strip_prefix(LABEL)?.strip_prefix('/')?;
-    rule.labels.iter().any(|label| label.key == LABEL && label.value == group).then_some(group)
+    rule.labels().any(|label| label == (LABEL, group)).then_some(group)
 }
 
 /// The label rule with the key ranges of a group.
@@ -165,7 +168,10 @@ mod tests {
     #[test]
     fn a_label_rule_belongs_to_the_group_that_both_its_names_give() {
         let rule = rule_of("t", vec![KeyRangeRecord::default()]);
-        assert_eq!((rule.id.as_str(), group_of(&rule)), ("affinity_group/t", Some("t")));
+        let group_of = |record: &LabelRuleRecord| {
+            group_of(&CompactLabelRule::new(record.to_rule().unwrap())).map(str::to_owned)
+        };
+        assert_eq!((rule.id.as_str(), group_of(&rule).as_deref()), ("affinity_group/t", Some("t")));
         assert!(rule.to_rule().unwrap().splits);
         let other = LabelRuleRecord { id: "affinity_group/u".to_owned(), ..rule.clone() };
         assert_eq!(group_of(&other), None);

@@ -4,22 +4,25 @@ use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use scheduler::differences;
+use scheduler::{CompactLabelRule, differences};
 
 use super::affinity_group::AffinityGroupRecord;
+use super::kept::KeptLabelRule;
 use super::record::LabelRuleRecord;
+use crate::placement_rules::BadRule;
 
-/// Most label rules, and most affinity groups. TiDB sets one for each table and partition with attributes.
-const RULES_MAX: usize = 1_000_000;
-const BYTES_MAX: usize = 512 << 20;
+/// Most label rules, and most affinity groups. TiDB sets one for each table and partition with attributes, and the
+/// largest clusters have 3 million tables.
+const RULES_MAX: usize = 16_000_000;
+const BYTES_MAX: usize = 4 << 30;
 
 /// The label rules and affinity groups of a cluster, by ID. A copy is cheap, because it shares them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSet {
-    rules: OrdMap<String, Arc<LabelRuleRecord>>,
+    rules: OrdMap<Arc<str>, KeptLabelRule>,
     groups: OrdMap<String, Arc<AffinityGroupRecord>>,
     /// The IDs of the rules with a time limit, each after the time at which its first label ends.
-    ends: OrdSet<(u64, String)>,
+    ends: OrdSet<(u64, Arc<str>)>,
     /// The number of key ranges of all rules.
     ranges: usize,
     /// Roughly the size of all rules.
@@ -27,14 +30,15 @@ pub struct LabelSet {
 }
 
 impl LabelSet {
-    /// All rules, in the order of their IDs.
-    pub fn rules(&self) -> impl Iterator<Item = &LabelRuleRecord> {
-        self.rules.values().map(|rule| &**rule)
+    /// All rules, in the order of their IDs. Each record is built when it is read.
+    pub fn rules(&self) -> impl Iterator<Item = LabelRuleRecord> + use<> {
+        self.rules.clone().into_iter().map(|(_, kept)| kept.record())
     }
 
     /// The rules whose ID begins with `prefix`.
-    pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a LabelRuleRecord> {
-        let from_first = self.rules.range::<_, str>((Included(prefix), Unbounded)).map(|(_, rule)| &**rule);
+    pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a CompactLabelRule> {
+        let from_first =
+            self.rules.range::<_, str>((Included(prefix), Unbounded)).map(|(_, kept)| &*kept.rule);
         from_first.take_while(move |rule| rule.id.starts_with(prefix))
     }
 
@@ -45,39 +49,36 @@ impl LabelSet {
     }
 
     #[must_use]
-    pub fn rule(&self, id: &str) -> Option<&LabelRuleRecord> {
-        self.rules.get(id).map(|rule| &**rule)
+    pub fn rule(&self, id: &str) -> Option<LabelRuleRecord> {
+        self.rules.get(id).map(KeptLabelRule::record)
     }
 
-    pub(super) fn records(&self) -> &OrdMap<String, Arc<LabelRuleRecord>> {
+    pub(super) fn records(&self) -> &OrdMap<Arc<str>, KeptLabelRule> {
         &self.rules
     }
 
-    /// Adds a rule, or replaces the one with the same ID.
-    pub fn set(&mut self, mut rule: LabelRuleRecord) {
-        // A parsed list has room for four items and usually holds one, which would double the memory of a
-        // rule.
-        rule.labels.shrink_to_fit();
-        rule.data.shrink_to_fit();
-        self.set_shared(Arc::new(rule));
+    /// Checks a rule, and adds it or replaces the one with the same ID.
+    pub fn set(&mut self, rule: LabelRuleRecord) -> Result<(), BadRule> {
+        KeptLabelRule::new(rule).map(|kept| self.set_shared(kept))
     }
 
-    pub(super) fn set_shared(&mut self, rule: Arc<LabelRuleRecord>) {
-        self.delete(&rule.id);
-        self.ends.extend(rule.first_end_ms().map(|end| (end, rule.id.clone())));
-        self.ranges += rule.data.len();
-        self.bytes += rule.bytes();
-        self.rules.insert(rule.id.clone(), rule);
+    pub(super) fn set_shared(&mut self, kept: KeptLabelRule) {
+        let id = Arc::clone(&kept.rule.id);
+        self.delete(&id);
+        self.ends.extend(kept.first_end_ms().map(|end| (end, Arc::clone(&id))));
+        self.ranges += kept.rule.ranges.len();
+        self.bytes += kept.bytes();
+        self.rules.insert(id, kept);
     }
 
     /// Deletes a rule. Returns false if there is none.
     pub fn delete(&mut self, id: &str) -> bool {
-        let Some(rule) = self.rules.remove(id) else { return false };
-        if let Some(end) = rule.first_end_ms() {
-            self.ends.remove(&(end, id.to_owned()));
+        let Some(kept) = self.rules.remove(id) else { return false };
+        if let Some(end) = kept.first_end_ms() {
+            self.ends.remove(&(end, Arc::clone(&kept.rule.id)));
         }
-        self.ranges -= rule.data.len();
-        self.bytes -= rule.bytes();
+        self.ranges -= kept.rule.ranges.len();
+        self.bytes -= kept.bytes();
         true
     }
 
@@ -116,11 +117,9 @@ impl LabelSet {
         let ended = self.ends.iter().take_while(|(end, _)| *end <= now_ms);
         let mut set = self.clone();
         for rule in ended.filter_map(|(_, id)| self.rule(id)) {
-            match rule.at(now_ms) {
-                Some(left) => set.set(left),
-                None => {
-                    set.delete(&rule.id);
-                }
+            set.delete(&rule.id);
+            if let Some(left) = rule.at(now_ms).and_then(|left| KeptLabelRule::new(left).ok()) {
+                set.set_shared(left);
             }
         }
         set
@@ -133,13 +132,13 @@ impl LabelSet {
     }
 
     /// The rules that `before` lacks or has in another form.
-    pub fn changed_since<'a>(&'a self, before: &'a LabelSet) -> impl Iterator<Item = &'a LabelRuleRecord> {
-        differences(&before.rules, &self.rules).filter_map(|(_, _, new)| Some(&**new?))
+    pub fn changed_since<'a>(&'a self, before: &'a LabelSet) -> impl Iterator<Item = LabelRuleRecord> {
+        differences(&before.rules, &self.rules).filter_map(|(_, _, new)| new.map(KeptLabelRule::record))
     }
 
     /// The IDs of the rules that `after` lacks.
-    pub fn missing_in<'a>(&'a self, after: &'a LabelSet) -> impl Iterator<Item = &'a String> {
-        differences(&self.rules, &after.rules).filter(|(_, _, new)| new.is_none()).map(|(id, ..)| id)
+    pub fn missing_in<'a>(&'a self, after: &'a LabelSet) -> impl Iterator<Item = &'a str> {
+        differences(&self.rules, &after.rules).filter(|(_, _, new)| new.is_none()).map(|(id, ..)| &**id)
     }
 
     /// The IDs of the affinity groups that were created, changed or deleted since `before`.
@@ -159,7 +158,7 @@ impl LabelSet {
             }
         }
         let is_too_large = self.bytes > BYTES_MAX && self.bytes > before.bytes;
-        is_too_large.then(|| format!("the label rules are too large: at most {} MiB", BYTES_MAX >> 20))
+        is_too_large.then(|| format!("the label rules are too large: at most {} GiB", BYTES_MAX >> 30))
     }
 }
 
@@ -175,21 +174,21 @@ mod tests {
         serde_json::from_value::<LabelRuleRecord>(json).unwrap().begun(0)
     }
 
-    fn ids(set: &LabelSet) -> Vec<&str> {
-        set.rules().map(|rule| rule.id.as_str()).collect()
+    fn ids(set: &LabelSet) -> String {
+        set.rules().map(|rule| rule.id).collect()
     }
 
     #[test]
     fn labels_end_one_after_another() {
         let mut set = LabelSet::default();
         for (id, ttl) in [("b", "2s"), ("a", ""), ("c", "1s")] {
-            set.set(rule(id, ttl));
+            set.set(rule(id, ttl)).unwrap();
         }
-        assert_eq!((ids(&set), set.next_end_ms()), (vec!["a", "b", "c"], Some(1_000)));
+        assert_eq!((ids(&set), set.next_end_ms()), ("abc".to_owned(), Some(1_000)));
         let later = set.at(1_000);
-        assert_eq!((ids(&later), later.next_end_ms()), (vec!["a", "b"], Some(2_000)));
-        assert_eq!(ids(&set.at(u64::MAX)), ["a"]);
-        assert_eq!(set.changed_since(&later).map(|rule| rule.id.as_str()).collect::<Vec<_>>(), ["c"]);
+        assert_eq!((ids(&later), later.next_end_ms()), ("ab".to_owned(), Some(2_000)));
+        assert_eq!(ids(&set.at(u64::MAX)), "a");
+        assert_eq!(set.changed_since(&later).map(|rule| rule.id).collect::<Vec<_>>(), ["c"]);
         assert!(set.delete("c") && !set.delete("c") && set == later);
         assert!(set.exceeded_limit(&LabelSet::default()).is_none());
     }

@@ -8,6 +8,7 @@
 
 mod affinity_changes;
 mod affinity_group;
+mod kept;
 mod label_set;
 mod present;
 mod record;

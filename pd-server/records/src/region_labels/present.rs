@@ -1,13 +1,13 @@
 //! The label rules that hold now: the stored ones without their ended labels, and one for each keyspace.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdSet;
 use imbl::ordset::DiffItem;
-use scheduler::{AffinityGroup, LabelRule, LabelsOverlap, RegionLabels, differences};
+use scheduler::{AffinityGroup, CompactLabelRule, LabelsOverlap, RegionLabels, differences};
 
 use super::affinity_group;
+use super::kept::KeptLabelRule;
 use super::label_set::LabelSet;
 use super::record::{LabelRuleRecord, keyspace_of, keyspace_rule};
 use crate::keyspaces::KeyMode;
@@ -35,40 +35,47 @@ impl PresentLabels {
         now_ms: u64,
     ) -> Result<PresentLabels, LabelsOverlap> {
         let stored = stored.at(now_ms);
-        let mut changed: BTreeSet<String> =
-            differences(self.stored.records(), stored.records()).map(|(id, ..)| id.clone()).collect();
-        changed.extend(stored.groups_changed_since(&self.stored).map(|id| affinity_group::rule_id(id)));
-        let of_keyspace =
-            |(DiffItem::Add(id) | DiffItem::Remove(id)): DiffItem<'_, '_, u32>| keyspace_rule(*id);
-        changed.extend(self.keyspaces.diff(keyspaces).map(of_keyspace));
+        let mut changed: Vec<Arc<str>> =
+            differences(self.stored.records(), stored.records()).map(|(id, ..)| Arc::clone(id)).collect();
+        changed
+            .extend(stored.groups_changed_since(&self.stored).map(|id| affinity_group::rule_id(id).into()));
+        let of_keyspace = |id: &u32| Arc::from(keyspace_rule(*id));
+        changed.extend(
+            self.keyspaces.diff(keyspaces).map(|(DiffItem::Add(id) | DiffItem::Remove(id))| of_keyspace(id)),
+        );
         if key_mode != self.key_mode {
-            changed.extend(keyspaces.iter().copied().map(keyspace_rule));
+            changed.extend(keyspaces.iter().map(of_keyspace));
         }
-        let (mut set, mut rules) = (self.set.clone(), Vec::new());
+        changed.sort();
+        changed.dedup();
+
+        let (mut set, mut removed, mut added) = (self.set.clone(), Vec::new(), Vec::new());
         set.copy_groups(&stored);
         for id in &changed {
+            removed.extend(self.set.records().get(id).map(|old| with_affinity(&old.rule, &self.set)));
             // A stored rule replaces that of a keyspace.
             let keyspace = keyspace_of(id).filter(|keyspace| keyspaces.contains(keyspace));
-            let automatic = || Some(Arc::new(LabelRuleRecord::of_keyspace(keyspace?, key_mode)));
-            if let Some(record) = stored.records().get(id).cloned().or_else(automatic) {
-                rules.extend(compile(&record, &stored));
-                set.set_shared(record);
+            let automatic = || KeptLabelRule::new(LabelRuleRecord::of_keyspace(keyspace?, key_mode)).ok();
+            if let Some(kept) = stored.records().get(id).cloned().or_else(automatic) {
+                added.push(with_affinity(&kept.rule, &stored));
+                set.set_shared(kept);
             } else {
                 set.delete(id);
             }
         }
-        let deleted: Vec<&str> = changed.iter().map(String::as_str).collect();
-        let compiled = Arc::new(self.compiled.changed(&deleted, rules)?);
+        let compiled = Arc::new(self.compiled.changed(&removed, &added)?);
         Ok(PresentLabels { set, compiled, keyspaces: keyspaces.clone(), key_mode, stored })
     }
 }
 
-fn compile(record: &LabelRuleRecord, set: &LabelSet) -> Option<LabelRule> {
-    // Every rule was checked when it was set or read.
-    let rule = record.to_rule().ok()?;
-    let group = affinity_group::group_of(record).and_then(|id| set.group(id));
-    let affinity = group.map(|group| AffinityGroup { id: group.id.clone(), stores: group.stores() });
-    Some(LabelRule { affinity, ..rule })
+/// The rule with its affinity group, if it has the key ranges of one.
+fn with_affinity(rule: &Arc<CompactLabelRule>, set: &LabelSet) -> Arc<CompactLabelRule> {
+    let mut rule = Arc::clone(rule);
+    if let Some(group) = affinity_group::group_of(&rule).and_then(|id| set.group(id)) {
+        let affinity = AffinityGroup { id: group.id.clone(), stores: group.stores() };
+        Arc::make_mut(&mut rule).affinity = Some(Box::new(affinity));
+    }
+    rule
 }
 
 #[cfg(test)]
@@ -88,12 +95,12 @@ mod tests {
     #[test]
     fn a_keyspace_keeps_the_rule_that_was_set_for_it() {
         let mut set = LabelSet::default();
-        set.set(rule("keyspaces/7", ""));
+        set.set(rule("keyspaces/7", "")).unwrap();
         let keyspaces = OrdSet::from_iter([0_u32, 7]);
         let PresentLabels { set, compiled, .. } =
             PresentLabels::default().updated(&set, &keyspaces, KeyMode::Txn, 0).unwrap();
-        assert_eq!(set.rules().map(|rule| &rule.id).collect::<Vec<_>>(), ["keyspaces/0", "keyspaces/7"]);
-        assert_eq!(set.rule("keyspaces/7"), Some(&rule("keyspaces/7", "")));
+        assert_eq!(set.rules().map(|rule| rule.id).collect::<Vec<_>>(), ["keyspaces/0", "keyspaces/7"]);
+        assert_eq!(set.rule("keyspaces/7"), Some(rule("keyspaces/7", "")));
         assert_eq!(compiled.of_region(b"x\0\0\0a", b"x\0\0\0b").get("id"), Some(&"0"));
         assert_eq!(compiled.of_region(b"a", b"b").get("schedule"), Some(&"deny"));
         assert!(compiled.of_region(b"x\0\0\0a", b"x\0\0\x02a").is_empty(), "in two keyspaces");
@@ -108,8 +115,8 @@ mod tests {
                 let group = format!("g{n}");
                 let range = KeyRangeRecord { start_key: format!("7{n}"), end_key: format!("7{n}ff") };
                 match edit {
-                    0 => set.set(rule(&keyspace_rule(n), "")),
-                    1 => set.set(rule(&keyspace_rule(n), &format!("{}s", n + 1))),
+                    0 => set.set(rule(&keyspace_rule(n), "")).unwrap(),
+                    1 => set.set(rule(&keyspace_rule(n), &format!("{}s", n + 1))).unwrap(),
                     2 => drop(set.delete(&keyspace_rule(n))),
                     3 => drop(keyspaces.insert(n)),
                     4 => drop(keyspaces.remove(&n)),
@@ -121,7 +128,7 @@ mod tests {
                 }
                 present = present.updated(&set, &keyspaces, mode, now_ms).unwrap();
                 prop_assert_eq!(&present, &PresentLabels::default().updated(&set, &keyspaces, mode, now_ms).unwrap());
-                let next_end_ms = present.set.rules().filter_map(LabelRuleRecord::first_end_ms).min();
+                let next_end_ms = present.set.rules().filter_map(|rule| rule.first_end_ms()).min();
                 prop_assert_eq!(present.set.next_end_ms(), next_end_ms);
                 prop_assert!(next_end_ms.is_none_or(|end| end > now_ms));
             }

@@ -1,6 +1,6 @@
 //! Label rules in the JSON form of tikv/pd. They are stored and shown in this form.
 
-use scheduler::{KeyRange, LabelRule, RegionLabel};
+use scheduler::{CompactLabelRule, KeyRange, LabelRule, RegionLabel};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::unix_date;
@@ -59,6 +59,26 @@ impl LabelRuleRecord {
         let keys = keyspaces::range(mode, id);
         let range = KeyRangeRecord { start_key: hex::encode(keys.start), end_key: hex::encode(keys.end) };
         LabelRuleRecord::of_ranges(keyspace_rule(id), "id", id.to_string(), vec![range])
+    }
+
+    /// The usual record of a rule: without time limits, and with keys in lower case.
+    pub(super) fn of_rule(rule: &CompactLabelRule) -> LabelRuleRecord {
+        let label = |(key, value): (&str, &str)| LabelRecord {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            ..LabelRecord::default()
+        };
+        let ranges = rule
+            .ranges
+            .iter()
+            .map(|(start, end)| KeyRangeRecord { start_key: hex::encode(start), end_key: hex::encode(end) });
+        LabelRuleRecord {
+            id: (*rule.id).to_owned(),
+            index: rule.index,
+            labels: rule.labels().map(label).collect(),
+            rule_type: KEY_RANGE.to_owned(),
+            data: ranges.collect(),
+        }
     }
 
     /// A rule that gives the Regions in these ranges one label.
@@ -186,16 +206,6 @@ impl LabelRuleRecord {
     fn wrong(&self, field: &'static str, problem: &str) -> BadRule {
         let text = format!("[PD:region:ErrRegionRuleContent]invalid region rule content, {problem}");
         BadRule { rule: self.id.clone(), field, text }
-    }
-
-    /// Roughly the number of bytes of the record.
-    pub(super) fn bytes(&self) -> usize {
-        let label = |l: &LabelRecord| l.key.len() + l.value.len() + l.ttl.len() + l.start_at.len() + 64;
-        let range = |range: &KeyRangeRecord| range.start_key.len() + range.end_key.len() + 32;
-        self.id.len()
-            + self.labels.iter().map(label).sum::<usize>()
-            + self.data.iter().map(range).sum::<usize>()
-            + 80
     }
 }
 

@@ -1,5 +1,7 @@
 //! Label rules and affinity groups in the replicated state.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use imbl::OrdSet;
 use pd_kv::keys::Keys;
@@ -11,14 +13,13 @@ use super::label_set::LabelSet;
 use super::record::LabelRuleRecord;
 use crate::keyspaces::KEYSPACE_ID_MAX;
 use crate::mirror::Records;
-use crate::revisions::RecordRevisions;
+use crate::revisions::NewestRevision;
 
-/// The stored rules and groups, with the revision of each record. A change is written only if its records
-/// still have these revisions.
+/// The stored rules and groups. A change is written only if nobody has written its records since they were read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredLabels {
     set: LabelSet,
-    revisions: RecordRevisions,
+    revision: NewestRevision,
     /// Each has a rule that is not stored.
     keyspaces: OrdSet<u32>,
 }
@@ -34,14 +35,10 @@ impl Records for StoredLabels {
         let shown = || String::from_utf8_lossy(key).into_owned();
         if let Some(id) = name(keys.region_label("")) {
             self.set.delete(id);
-            match record.map(|record| read_rule(keys, record)) {
-                Some(Ok(rule)) => self.set.set(rule),
-                Some(Err(problem)) => {
-                    warn!(key = shown(), problem, "the record of a label rule is corrupt and was skipped");
-                }
-                None => {}
+            if let Some(Err(problem)) = record.map(|record| read_rule(&mut self.set, keys, record)) {
+                warn!(key = shown(), problem, "the record of a label rule is corrupt and was skipped");
             }
-            self.revisions.note(key, record);
+            self.revision.note(record);
         } else if let Some(id) = name(keys.affinity_group("")) {
             self.set.delete_group(id);
             match record.map(|record| read_group(keys, record)) {
@@ -54,7 +51,7 @@ impl Records for StoredLabels {
                 }
                 None => {}
             }
-            self.revisions.note(key, record);
+            self.revision.note(record);
         } else if let Some(id) = name(keys.keyspace_metas()).and_then(|id| id.parse().ok())
             && id <= KEYSPACE_ID_MAX
             && keys.keyspace_meta(id) == key
@@ -81,22 +78,22 @@ impl StoredLabels {
     /// The transaction that turns the stored rules and groups into `set`.
     pub fn txn(&self, keys: &Keys, set: &LabelSet) -> Result<Txn, KvError> {
         let (old, new) = (self.set.records(), set.records());
-        let key = |id: &String| keys.region_label(id);
-        let rules =
-            self.revisions.replace(Txn::default(), old, new, key, |rule| serde_json::to_string(&**rule))?;
+        let key = |id: &Arc<str>| keys.region_label(id);
+        let rules = self
+            .revision
+            .replace(Txn::default(), old, new, key, |_, rule| serde_json::to_string(&rule.record()))?;
         let (old, new) = (self.set.group_records(), set.group_records());
         let key = |id: &String| keys.affinity_group(id);
-        self.revisions.replace(rules, old, new, key, |group| serde_json::to_string(&**group))
+        self.revision.replace(rules, old, new, key, |_, group| serde_json::to_string(&**group))
     }
 }
 
-fn read_rule(keys: &Keys, record: &KeyValue) -> Result<LabelRuleRecord, String> {
+fn read_rule(set: &mut LabelSet, keys: &Keys, record: &KeyValue) -> Result<(), String> {
     let rule: LabelRuleRecord = serde_json::from_slice(&record.value).map_err(|error| error.to_string())?;
     if keys.region_label(&rule.id) != record.key {
         return Err(format!("it belongs to rule {}", rule.id));
     }
-    rule.to_rule().map_err(|error| error.to_string())?;
-    Ok(rule)
+    set.set(rule).map_err(|error| error.to_string())
 }
 
 fn read_group(keys: &Keys, record: &KeyValue) -> Result<AffinityGroupRecord, String> {

@@ -68,8 +68,7 @@ struct BestAssignments {
 /// The rules of a Region. None if other rules apply to a part of it.
 fn rules_of(cluster: &SimCluster, meta: &RegionMeta) -> Option<Vec<PlacementRule>> {
     let config = cluster.planner.config();
-    let written = cluster.planner.rules().applied_to(&meta.start_key, &meta.end_key)?;
-    let mut rules: Vec<PlacementRule> = written.into_iter().cloned().collect();
+    let mut rules = cluster.planner.rules().applied_to(&meta.start_key, &meta.end_key)?;
     if rules.is_empty() {
         rules.push(PlacementRule {
             location_labels: config.location_labels.clone(),

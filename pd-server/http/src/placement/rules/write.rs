@@ -153,11 +153,8 @@ pub async fn set_rules(change: RuleChange, body: Bytes) -> HttpResult {
 async fn set(change: RuleChange, rules: Vec<RuleRecord>, done: &'static str) -> HttpResult {
     let rules = Arc::new(rules);
     let edited = Arc::clone(&rules);
-    let edit = move |set: &mut RuleSet| {
-        // Of two rules with the same name, the last one wins, as in tikv/pd.
-        edited.iter().for_each(|rule| set.set_rule(rule.clone()));
-        Ok(())
-    };
+    // Of two rules with the same name, the last one wins, as in tikv/pd.
+    let edit = move |set: &mut RuleSet| edited.iter().try_for_each(|rule| set.set_rule(rule));
     // Runs to completion even if the client disconnects. Otherwise `max-replicas` might not follow the rule.
     let both = run_to_completion(async move {
         let response: HttpResult = change.make(done, edit).await;
@@ -184,7 +181,7 @@ pub async fn batch(change: RuleChange, body: Bytes) -> HttpResult {
     let edit = move |set: &mut RuleSet| {
         for (rule, RuleOperation { action, delete_by_id_prefix }) in rules.iter().zip(&operations) {
             match (&*input::plain(action), delete_by_id_prefix) {
-                ("add", _) => set.set_rule(rule.clone()),
+                ("add", _) => set.set_rule(rule)?,
                 (_, true) => set.delete_rules(&rule.group_id, &rule.id),
                 (_, false) => set.delete_rule(&rule.name()),
             }

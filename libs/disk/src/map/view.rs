@@ -59,10 +59,12 @@ impl View {
         ))
     }
 
-    /// Visits all entries of a map without recent writes.
+    /// Visits all entries.
     pub(super) fn each(&self, mut visit: impl FnMut(Entry) -> io::Result<()>) -> io::Result<()> {
-        let Some((last, _)) = self.table.last().map_err(failed)? else { return Ok(()) };
-        self.range(b"", &[last.value(), &[0]].concat())?.try_for_each(|entry| visit(entry?))
+        let stored = self.table.last().map_err(failed)?;
+        let recent = self.recent.keys().next_back().map(|key| &key[..]);
+        let Some(last) = stored.as_ref().map(|(key, _)| key.value()).max(recent) else { return Ok(()) };
+        self.range(b"", &[last, &[0]].concat())?.try_for_each(|entry| visit(entry?))
     }
 
     /// Entries from `start` (inclusive) to `end` (exclusive). Empty if `end` is not above `start`.

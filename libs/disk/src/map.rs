@@ -13,7 +13,8 @@
 //! log.
 //!
 //! Recent writes stay in memory, and go into the table together. A commit of redb costs as much as dozens of
-//! small writes.
+//! small writes. While another thread syncs the map, they stay in memory for longer, so that writers need not
+//! wait for the disk.
 
 mod view;
 
@@ -49,6 +50,9 @@ const UNSYNCED_BYTES_MAX: Threshold =
 /// Most bytes of the recent writes. With more, their commit would delay the next write by more than a few ms.
 const RECENT_BYTES_MAX: Threshold =
     Threshold { name: "write buffer bytes", usual: 256 << 10, smallest: 1 << 10 };
+/// The same during a sync, when a commit would have to wait for the disk.
+const RECENT_BYTES_IN_SYNC_MAX: Threshold =
+    Threshold { name: "write buffer bytes during a sync", usual: 8 << 20, smallest: 1 << 10 };
 /// Memory of a recent write besides its key and value, in bytes.
 const RECENT_WRITE_BYTES: u64 = 96;
 
@@ -76,6 +80,8 @@ pub struct Map {
     /// The memory of `recent`. Its lock allows one writer at a time.
     recent_bytes: Mutex<u64>,
     unsynced_bytes: AtomicU64,
+    /// Held during a sync, and taken before `recent_bytes`.
+    syncing: Mutex<()>,
 }
 
 /// Writes that become visible and durable together. If two of them have the same key, the later one counts.
@@ -194,9 +200,9 @@ impl Map {
         let mut builder = Builder::new();
         builder.set_cache_size(cache_bytes).set_check_integrity_on_open(check == Check::AtOpen);
         let db = builder.create_with_backend(backend).map_err(failed)?;
-        let (recent, recent_bytes) = (RwLock::default(), Mutex::default());
+        let (recent, recent_bytes, syncing) = (RwLock::default(), Mutex::default(), Mutex::default());
         let cipher = is_encrypted(&db, space.cipher())?.then(|| space.cipher().clone());
-        let map = Self { db, path, cipher, recent, recent_bytes, unsynced_bytes: AtomicU64::new(0) };
+        let map = Self { db, path, cipher, recent, recent_bytes, unsynced_bytes: AtomicU64::new(0), syncing };
         // This creates the table, so that every view finds it.
         map.commit([], false)?;
         Ok(map)
@@ -207,10 +213,11 @@ impl Map {
         let mut recent_bytes = self.recent_bytes.lock();
         let bytes = batch.bytes();
         let needed = bytes + batch.len() as u64 * RECENT_WRITE_BYTES;
-        if *recent_bytes + needed > RECENT_BYTES_MAX.get() {
+        let room = if self.syncing.is_locked() { RECENT_BYTES_IN_SYNC_MAX } else { RECENT_BYTES_MAX }.get();
+        if *recent_bytes + needed > room {
             self.commit_recent(&mut recent_bytes)?;
         }
-        if needed > RECENT_BYTES_MAX.get() {
+        if needed > room {
             self.commit(batch.writes.iter().map(|(key, value)| (&key[..], value.as_deref())), false)?;
         } else {
             // Copies, because a value may be a small part of a large message, which would stay in memory as a
@@ -232,9 +239,11 @@ impl Map {
 
     /// Makes all earlier writes durable. A failed sync ends the process.
     pub fn sync(&self) -> io::Result<()> {
+        let _syncing = self.syncing.lock();
         let mut recent_bytes = self.recent_bytes.lock();
         self.commit_recent(&mut recent_bytes)?;
         self.unsynced_bytes.store(0, Ordering::Relaxed);
+        drop(recent_bytes);
         self.commit([], true)
     }
 

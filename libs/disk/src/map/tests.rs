@@ -69,6 +69,49 @@ fn a_view_does_not_change() {
 }
 
 #[test]
+fn a_copy_has_the_recent_writes_beyond_the_last_key_of_the_table() {
+    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (map, copy) = (open(from.path()), open(to.path()));
+    put(&map, "a", "1");
+    map.sync().unwrap();
+    put(&map, "b", "2");
+    map.copy_into(&copy).unwrap();
+    assert_eq!(keys(&copy, b"", b"z"), [b"a", b"b"]);
+}
+
+#[test]
+fn writes_and_reads_go_on_while_a_sync_waits() {
+    let dir = tempfile::tempdir().unwrap();
+    let map = Arc::new(open(dir.path()));
+    // An open transaction holds up the sync's commit, as a slow disk does.
+    let slow_disk = map.db.begin_write().unwrap();
+    map.unsynced_bytes.store(1, Ordering::Relaxed);
+    let syncing = std::thread::spawn({
+        let map = map.clone();
+        move || map.sync().unwrap()
+    });
+    while map.unsynced_bytes.load(Ordering::Relaxed) > 0 {
+        std::thread::yield_now();
+    }
+
+    let (written, is_written) = std::sync::mpsc::channel();
+    let writing = std::thread::spawn({
+        let (map, value) = (map.clone(), "v".repeat(RECENT_BYTES_MAX.usual as usize));
+        move || {
+            ["a", "b", "c"].into_iter().for_each(|key| put(&map, key, &value));
+            written.send(keys(&map, b"", b"z").len()).unwrap();
+        }
+    });
+    assert_eq!(is_written.recv_timeout(std::time::Duration::from_secs(60)), Ok(3));
+    assert!(!syncing.is_finished());
+
+    drop(slow_disk);
+    [syncing, writing].into_iter().for_each(|thread| thread.join().unwrap());
+    drop(map);
+    assert_eq!(keys(&open(dir.path()), b"", b"z"), [b"a", b"b", b"c"]);
+}
+
+#[test]
 fn a_map_that_is_closed_keeps_its_recent_writes() {
     let dir = tempfile::tempdir().unwrap();
     put(&open(dir.path()), "a", "1");

@@ -1,12 +1,13 @@
 //! The apply thread owns the state machines. It applies committed entries in the order of the log, and
 //! reports the results to the proposers and to the Raft thread.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
+use std::time::Instant;
 
 use bytes::Bytes;
 use disk::Cipher;
@@ -14,8 +15,9 @@ use prost::Message as _;
 use proto::eraftpb::{ConfChange, ConfChangeV2, ConfState};
 use raft::eraftpb::{Entry, EntryType};
 
+use crate::flushes::Flushes;
 use crate::inbox::{AppliedReport, ChangeOutcome, Control, Inbox, Reply};
-use crate::snapshots::FileJob;
+use crate::snapshots::{self, FileJob};
 use crate::stall::ApplyProgress;
 use crate::{
     Applied, Committed, FatalError, Mark, Outcome, ProposeError, StateMachine, UnknownEntry, convert, fatal,
@@ -72,6 +74,9 @@ pub(crate) struct Waiter {
 
 pub(crate) struct Apply {
     jobs: Receiver<Job>,
+    /// Jobs that were taken from `jobs` in search of a newer snapshot.
+    taken: VecDeque<Job>,
+    flushes: Flushes,
     inbox: Arc<Inbox>,
     files: Sender<FileJob>,
     cipher: Cipher,
@@ -81,16 +86,25 @@ pub(crate) struct Apply {
 struct Machine {
     machine: Box<dyn StateMachine>,
     conf_state: ConfState,
+    /// A snapshot was skipped for a newer one, so the entries between them do not fit the state.
+    awaits_snapshot: bool,
 }
 
 impl Apply {
-    pub fn new(jobs: Receiver<Job>, inbox: Arc<Inbox>, files: Sender<FileJob>, cipher: Cipher) -> Self {
-        Self { jobs, inbox, files, cipher, groups: HashMap::new() }
+    pub fn new(
+        jobs: Receiver<Job>,
+        inbox: Arc<Inbox>,
+        files: Sender<FileJob>,
+        flushes: Flushes,
+        cipher: Cipher,
+    ) -> Self {
+        Self { jobs, taken: VecDeque::new(), flushes, inbox, files, cipher, groups: HashMap::new() }
     }
 
     /// Returns when the Raft thread has ended.
     pub fn run(mut self, progress: &ApplyProgress) {
-        while let Ok(job) = self.jobs.recv() {
+        while let Some(job) = self.taken.pop_front().or_else(|| self.jobs.recv().ok()) {
+            self.flushes.wait_for_overdue(Instant::now());
             fatal::stop_if_failed();
             self.work(job);
             progress.job_finished();
@@ -103,18 +117,15 @@ impl Apply {
                 if let Some(mark) = bootstrap {
                     or_end(group, "bootstrap", machine.bootstrap(mark));
                 }
-                self.groups.insert(group, Machine { machine, conf_state });
+                self.groups.insert(group, Machine { machine, conf_state, awaits_snapshot: false });
             }
             Job::Entries { group, entries, waiters } => self.apply(group, entries, waiters),
             Job::Install { group, mark, file } => self.install(group, mark, file),
             Job::RemoveInstalled { group, file } => self.remove_installed(group, &file),
             Job::Snapshot { group, request } => self.begin_snapshot(group, request),
-            Job::Flush { group, index } => {
-                let Some(machine) = self.groups.get_mut(&group) else { return };
-                or_end(group, "flush", machine.machine.flush());
-                self.inbox.push_control(Control::Flushed { group, index });
-            }
+            Job::Flush { group, index } => self.flush(group, Some(index)),
             Job::End { group } => {
+                self.flushes.wait_for_all();
                 if let Some(machine) = self.groups.remove(&group) {
                     or_end(group, "destroyed", machine.machine.destroyed());
                 }
@@ -135,6 +146,13 @@ impl Apply {
             bytes: entries.iter().map(entry_bytes).sum(),
             changes: Vec::new(),
         };
+        if machine.awaits_snapshot {
+            for waiter in waiters {
+                let _ = waiter.reply.send(Err(ProposeError::Unknown));
+            }
+            // The report only frees their room in the queue.
+            return self.inbox.push_control(Control::Applied(AppliedReport { index: 0, term: 0, ..report }));
+        }
         let mut waiters = waiters.into_iter().peekable();
         let mut run = Run::default();
         for entry in entries {
@@ -145,11 +163,45 @@ impl Apply {
         }
         machine.apply_run(group, run, &mut waiters, &mut report);
         self.inbox.push_control(Control::Applied(report));
+        if machine.machine.wants_flush() {
+            self.flush(group, None);
+        }
+    }
+
+    /// Makes the state durable, on the flush thread if possible, and then reports `index`.
+    fn flush(&mut self, group: u64, index: Option<u64>) {
+        let Some(Machine { machine, .. }) = self.groups.get_mut(&group) else { return };
+        let inbox = self.inbox.clone();
+        let finish = move |flushed: io::Result<()>| {
+            or_end(group, "flush", flushed);
+            if let Some(index) = index {
+                inbox.push_control(Control::Flushed { group, index });
+            }
+        };
+        match machine.flusher() {
+            Some(flusher) => self.flushes.begin(Box::new(move || finish(flusher())), Instant::now()),
+            None => finish(machine.flush()),
+        }
+    }
+
+    /// Whether another snapshot of this group is in the queue. The log then names only that one.
+    fn has_newer_snapshot(&mut self, of: u64) -> bool {
+        self.taken.extend(self.jobs.try_iter());
+        let mut until_end =
+            self.taken.iter().take_while(|job| !matches!(job, Job::End { group } if *group == of));
+        until_end.any(|job| matches!(job, Job::Install { group, .. } if *group == of))
     }
 
     fn install(&mut self, group: u64, mark: Mark, file: PathBuf) {
+        self.flushes.wait_for_all();
+        let is_outdated = self.has_newer_snapshot(group);
         let Some(machine) = self.groups.get_mut(&group) else { return };
         let (index, term) = (mark.index, mark.term);
+        machine.awaits_snapshot = is_outdated;
+        if is_outdated {
+            tracing::info!(group, index, "a snapshot is skipped, because a newer one has arrived");
+            return snapshots::remove_file(&file);
+        }
         let conf_state = mark.conf_state.clone();
         let installed = File::open(&file).and_then(|open| {
             machine.machine.install(mark, &mut BufReader::with_capacity(1 << 20, self.cipher.reader(open)))
@@ -157,7 +209,9 @@ impl Apply {
         or_end(group, "install", installed);
         machine.conf_state = conf_state;
         tracing::info!(group, index, "snapshot installed");
-        self.inbox.push_control(Control::Installed { group, index, term, file });
+        // The state machine now holds the state durably.
+        snapshots::remove_file(&file);
+        self.inbox.push_control(Control::Installed { group, index, term });
     }
 
     /// Makes the state durable first. A process that was killed may have left it unsynced. A power cut could
@@ -165,7 +219,7 @@ impl Apply {
     fn remove_installed(&mut self, group: u64, file: &Path) {
         let Some(machine) = self.groups.get_mut(&group) else { return };
         or_end(group, "flush", machine.machine.flush());
-        let _ = std::fs::remove_file(file);
+        snapshots::remove_file(file);
     }
 
     fn begin_snapshot(&mut self, group: u64, request: u64) {

@@ -202,8 +202,10 @@ impl Driver {
             return;
         }
         self.next_tick = now + self.env.tick;
+        let installs = self.groups.values().any(Group::installs_snapshot);
+        self.env.stalls.set_installing(installs);
         self.env.stalls.tick();
-        if self.env.stalls.keeps_up() {
+        if installs || self.env.stalls.keeps_up() {
             self.disk = DiskTimer::start(self.env.now);
         } else if self.env.stalls.is_apply_slow() {
             self.disk.note(&self.env.delays, self.env.now);
@@ -252,14 +254,12 @@ impl Driver {
             Control::SnapshotSent { group, to, ok } => self.with(group, |g, _| g.snapshot_sent(to, ok)),
             Control::SnapshotMade { group, request, made } => {
                 if let Some(made) = made.as_ref().filter(|_| !self.groups.contains_key(&group)) {
-                    let _ = std::fs::remove_file(&made.file);
+                    snapshots::remove_file(&made.file);
                 }
                 self.with(group, |g, env| g.snapshot_made(request, made, env));
             }
             Control::Applied(report) => self.with(report.group, |g, env| g.applied(report, env)),
-            Control::Installed { group, index, term, file } => {
-                // The state machine now holds the state durably. A later snapshot has a file of its own.
-                let _ = std::fs::remove_file(file);
+            Control::Installed { group, index, term } => {
                 self.with(group, |g, env| g.installed(index, term, env));
             }
             Control::Flushed { group, index } => self.with(group, |g, env| g.flushed(index, env)),

@@ -19,6 +19,7 @@ use crate::delays::Delays;
 use crate::driver::{self, Driver};
 use crate::env::Env;
 use crate::fatal::Supervisor;
+use crate::flushes::Flushes;
 use crate::group::Published;
 use crate::inbox::{Control, Create, Inbox, Input, Payload, Proposal};
 use crate::log::{Log, LogWriter, WriteBatch};
@@ -36,7 +37,8 @@ pub struct Runtime {
     /// `None` only while the runtime is dropped.
     log: Option<Log>,
     supervisor: Supervisor,
-    // In the order in which they end: the Raft thread, the log thread, the apply thread, the file threads.
+    // In the order in which they end: the Raft thread, the log thread, the apply thread, the flush thread and
+    // the file threads.
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -166,7 +168,8 @@ impl Runtime {
             snapshot_dir: snapshot_dir.clone(),
             space: space.clone(),
         };
-        let apply = Apply::new(apply_queue, inbox.clone(), file_jobs, space.cipher().clone());
+        let (flushes, flush) = Flushes::new();
+        let apply = Apply::new(apply_queue, inbox.clone(), file_jobs, flushes, space.cipher().clone());
         let files = Files {
             jobs: Arc::new(Mutex::new(file_queue)),
             inbox,
@@ -184,6 +187,7 @@ impl Runtime {
             supervisor.spawn(name("main"), move || Driver::new(env, driver_shared, writer, orphan).run())?,
             supervisor.spawn(name("log"), write)?,
             supervisor.spawn(name("apply"), move || apply.run(&apply_progress))?,
+            supervisor.spawn(name("flush"), flush)?,
         ];
         for n in 0..snapshots::THREADS {
             let files = files.clone();
@@ -392,6 +396,19 @@ impl Handle {
     pub fn stalled_transferees(&self, group: u64) -> Vec<u64> {
         let groups = self.shared.groups.read();
         groups.get(&group).map(|group| group.stalled_transferees.lock().clone()).unwrap_or_default()
+    }
+
+    /// The other members of a group that are waiting for a snapshot, receiving it or installing it. Only a
+    /// leader knows them.
+    pub fn members_in_snapshot(&self, group: u64) -> Vec<u64> {
+        let groups = self.shared.groups.read();
+        groups.get(&group).map(|group| group.in_snapshot.lock().clone()).unwrap_or_default()
+    }
+
+    /// Whether this member is installing a snapshot, or applying the entries that arrived meanwhile. That
+    /// stalls it without any fault of its disk. False while a write to the log hangs.
+    pub fn installs_snapshot(&self) -> bool {
+        self.shared.apply_progress.installs()
     }
 
     /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with a tick

@@ -2,7 +2,6 @@
 //! limited, because callers wait for the responses. Messages and requests are refused when their queue is
 //! full.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -99,7 +98,6 @@ pub(crate) enum Control {
         group: u64,
         index: u64,
         term: u64,
-        file: PathBuf,
     },
     Flushed {
         group: u64,

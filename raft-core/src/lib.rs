@@ -11,6 +11,7 @@ mod driver;
 mod env;
 mod error;
 mod fatal;
+mod flushes;
 #[doc(hidden)]
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz {
@@ -42,7 +43,7 @@ pub use fatal::FatalError;
 pub use handle::{Applied, Handle, Runtime, Start};
 pub use lease::Lease;
 pub use log::rewrite;
-pub use machine::{Committed, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
+pub use machine::{Committed, Flusher, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
 pub use stall::STALL_LIMIT;
 pub use status::{Counters, GroupStatus, Progress, Role, SurvivorState, Timing};
 pub use transport::{Destination, Router, Transport};

@@ -99,6 +99,9 @@ impl UnknownEntry {
 /// Writes the file of a snapshot on another thread, and returns the mark of that snapshot.
 pub type SnapshotWriter = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<Mark> + Send>;
 
+/// Makes a state durable on another thread.
+pub type Flusher = Box<dyn FnOnce() -> io::Result<()> + Send>;
+
 /// The replicated state of one group. All calls but [`StateMachine::mark`] come from the apply thread, in the
 /// order of the log.
 ///
@@ -123,11 +126,24 @@ pub trait StateMachine: Send + 'static {
     /// Makes everything that was applied so far durable (synced). Called before the log is cut.
     fn flush(&mut self) -> io::Result<()>;
 
+    /// Returns the work of [`StateMachine::flush`], if another thread can do it while further entries are
+    /// applied. A slow flush then delays no proposal and does not end the lease. If it takes 30 s, entries wait
+    /// for it, so that a leader with a hung disk resigns. No flusher runs during `install` or `destroyed`.
+    fn flusher(&mut self) -> Option<Flusher> {
+        None
+    }
+
+    /// Whether to flush now, although the log is not being cut. Called after entries were applied.
+    fn wants_flush(&self) -> bool {
+        false
+    }
+
     /// Begins a snapshot of the current state or a later one. The writer runs on another thread while further
     /// entries are applied.
     fn snapshot(&mut self) -> io::Result<SnapshotWriter>;
 
-    /// Replaces the whole state by a received snapshot, durably, and takes over its mark.
+    /// Replaces the whole state by a received snapshot, durably, and takes over its mark. If several
+    /// snapshots are waiting, only the newest is installed.
     fn install(&mut self, mark: Mark, file: &mut dyn io::Read) -> io::Result<()>;
 
     /// The group ends here ([`crate::Handle::destroy`]), and no more entries are applied. The owner has

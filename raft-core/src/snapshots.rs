@@ -21,6 +21,20 @@ use crate::{BootTime, Counters, Mark, SnapshotWriter, convert};
 /// Number of file threads. While one is busy with a big snapshot, the other can handle further ones.
 pub(crate) const THREADS: usize = 2;
 
+/// A snapshot's file is synced whenever this many bytes were added. Gigabytes that reach the disk together
+/// would hold up the log's syncs, and the leader would give up on a receiver that still has to write them.
+pub(crate) const SYNC_EVERY_BYTES: u64 = 32 << 20;
+
+/// Removes a snapshot's file. Freeing gigabytes takes longer than a lease lasts, so another thread does that by
+/// closing the last handle. The next start removes what is left.
+pub(crate) fn remove_file(path: &Path) {
+    let open = File::open(path).ok();
+    let _ = std::fs::remove_file(path);
+    if let Some(large) = open.filter(|open| open.metadata().is_ok_and(|it| it.len() > SYNC_EVERY_BYTES)) {
+        let _ = std::thread::Builder::new().name("raft-remove".into()).spawn(move || drop(large));
+    }
+}
+
 /// A received snapshot file that no log names yet. Dropping this value removes the file.
 #[derive(Debug)]
 pub(crate) struct ReceivedFile(PathBuf);
@@ -46,8 +60,7 @@ impl ReceivedFile {
 impl Drop for ReceivedFile {
     fn drop(&mut self) {
         if !self.0.as_os_str().is_empty() {
-            // The next start removes what is left.
-            let _ = std::fs::remove_file(&self.0);
+            remove_file(&self.0);
         }
     }
 }
@@ -150,8 +163,9 @@ fn write_snapshot(
     space: &Space,
     writer: SnapshotWriter,
 ) -> io::Result<(Mark, SnapshotDescriptor)> {
-    let inner = BufWriter::with_capacity(1 << 20, space.cipher().writer(File::create_new(file)?));
-    let mut sum = Summing { inner, space, bytes: 0, crc: crc32fast::Hasher::new() };
+    let file = &File::create_new(file)?;
+    let inner = BufWriter::with_capacity(1 << 20, space.cipher().writer(file));
+    let mut sum = Summing { inner, file, space, bytes: 0, crc: crc32fast::Hasher::new() };
     let mark = writer(&mut sum)?;
     sum.inner.flush()?;
     Ok((mark, SnapshotDescriptor { bytes: sum.bytes, crc32: sum.crc.finalize() }))
@@ -171,10 +185,11 @@ fn describe(mut file: impl Read) -> io::Result<SnapshotDescriptor> {
     }
 }
 
-/// Passes data on to `inner`, and computes its size and checksum. On a full disk it fails, because the log
-/// needs the reserve.
+/// Passes data on to `inner`, which writes to `file`, and computes its size and checksum. On a full disk it
+/// fails, because the log needs the reserve.
 struct Summing<'a, W> {
     inner: W,
+    file: &'a File,
     space: &'a Space,
     bytes: u64,
     crc: crc32fast::Hasher,
@@ -187,6 +202,9 @@ impl<W: Write> Write for Summing<'_, W> {
         }
         let written = self.inner.write(data)?;
         self.bytes += written as u64;
+        if self.bytes % SYNC_EVERY_BYTES < written as u64 {
+            self.file.sync_data()?;
+        }
         self.crc.update(&data[..written]);
         Ok(written)
     }

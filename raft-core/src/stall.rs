@@ -38,6 +38,7 @@ pub(crate) const STALLED_PRIORITY: i64 = -1;
 pub(crate) struct ApplyProgress {
     finished_jobs: AtomicU64,
     stalled: AtomicBool,
+    installs: AtomicBool,
     backlog_ms: AtomicU32,
 }
 
@@ -48,6 +49,10 @@ impl ApplyProgress {
 
     pub fn is_stalled(&self) -> bool {
         self.stalled.load(Relaxed)
+    }
+
+    pub fn installs(&self) -> bool {
+        self.installs.load(Relaxed)
     }
 
     pub fn backlog(&self) -> Duration {
@@ -73,6 +78,8 @@ pub(crate) struct StallDetector {
     without_write: Duration,
     /// How long the last two writes took.
     last_writes: [Duration; 2],
+    /// A group is installing a snapshot.
+    installs: bool,
 }
 
 impl StallDetector {
@@ -88,11 +95,19 @@ impl StallDetector {
             current_write: Duration::ZERO,
             without_write: Duration::ZERO,
             last_writes: [Duration::ZERO; 2],
+            installs: false,
         }
     }
 
     pub fn job_queued(&self) {
         self.queued_jobs.set(self.queued_jobs.get() + 1);
+    }
+
+    /// Called before each tick. The waits that an installation has caused end with it.
+    pub fn set_installing(&mut self, installs: bool) {
+        if std::mem::replace(&mut self.installs, installs) && !installs {
+            (self.waited, self.waited_before) = (Duration::ZERO, Duration::ZERO);
+        }
     }
 
     pub fn tick(&mut self) {
@@ -151,9 +166,15 @@ impl StallDetector {
 
     fn publish(&self) {
         let backlog = self.apply_delay().max(self.current_write);
+        let installs = self.installs && self.current_write < STALL_LIMIT;
+        // Readers must never see an installation's stall without its reason.
+        self.progress.installs.fetch_or(installs, Relaxed);
         self.progress.backlog_ms.store(crate::convert::millis(backlog), Relaxed);
         let is_stalled = self.is_stalled();
         match (self.progress.stalled.swap(is_stalled, Relaxed), is_stalled) {
+            (false, true) if installs => tracing::info!(
+                "this member is installing a snapshot, so it does not take over leadership until it has caught up"
+            ),
             (false, true) => tracing::warn!(
                 waited_ms = self.delay().as_millis(),
                 "this member is stalled: entries wait to be written or applied, so it does not take over \
@@ -162,6 +183,7 @@ impl StallDetector {
             (true, false) => tracing::info!("this member has recovered from its stall, so it can lead again"),
             (false, false) | (true, true) => {}
         }
+        self.progress.installs.store(installs, Relaxed);
     }
 
     /// Whether this member should not become leader.
@@ -215,6 +237,20 @@ mod tests {
             assert_eq!(after(further - 1, &mut detector), (true, false));
             assert_eq!(after(1, &mut detector), (true, true));
         }
+    }
+
+    #[test]
+    fn an_installation_explains_a_stall_unless_the_log_hangs_and_takes_it_along_when_it_ends() {
+        let mut detector = StallDetector::new(Duration::from_millis(10));
+        detector.job_queued();
+        detector.set_installing(true);
+        assert_eq!((after(1_000, &mut detector), detector.progress.installs()), ((true, true), true));
+        detector.writing(STALL_LIMIT);
+        assert!(!detector.progress.installs());
+        detector.writing(Duration::ZERO);
+        detector.progress.job_finished();
+        detector.set_installing(false);
+        assert_eq!((after(1, &mut detector), detector.progress.installs()), ((false, false), false));
     }
 
     #[test]

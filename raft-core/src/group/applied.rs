@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use proto::eraftpb::ConfChangeV2;
-use raft::{ProgressState, SnapshotStatus};
+use raft::SnapshotStatus;
 
 use super::Group;
 use super::pending_proposals::append_change;
@@ -51,7 +51,21 @@ impl Group {
             }
         }
         self.apply_queue.refill(self.raw.store(), &mut self.proposals, env);
-        self.compaction.flush_if_due(self.apply_queue.applied().0, self.raw.store(), env);
+        let (applied, held) = (self.apply_queue.applied().0, self.held(env));
+        self.compaction.applied(applied, report.bytes, held);
+        self.compaction.flush_if_due(applied, held, self.raw.store(), env);
+    }
+
+    /// The index after which members need this leader's log to catch up from their snapshots. A full disk
+    /// needs the space more urgently.
+    fn held(&self, env: &Env) -> Option<u64> {
+        let start = self.raw.store().start().index;
+        self.followers.held(start, env.now).filter(|_| self.leads() && !env.space.is_full())
+    }
+
+    /// See [`crate::Handle::installs_snapshot`].
+    pub fn installs_snapshot(&self) -> bool {
+        self.raw.snap().is_some() || self.apply_queue.installs_snapshot()
     }
 
     fn enter_membership(&mut self, change: &ConfChangeV2, env: &Env) {
@@ -81,14 +95,13 @@ impl Group {
     /// The log engine needs the space of this group's old entries.
     pub fn cut_soon(&mut self, env: &Env) {
         self.compaction.request();
-        self.compaction.flush_if_due(self.apply_queue.applied().0, self.raw.store(), env);
+        self.compaction.flush_if_due(self.apply_queue.applied().0, self.held(env), self.raw.store(), env);
     }
 
     /// The state machine holds everything up to `index` durably. Older entries can be cut from the log.
     pub fn flushed(&mut self, index: u64, env: &mut Env) {
-        let on_their_way = self.raw.raft.prs().iter().filter(|(_, p)| p.state == ProgressState::Snapshot);
-        let oldest_snapshot = on_their_way.map(|(_, p)| p.pending_snapshot).min();
-        self.compaction.cut(index, oldest_snapshot, self.raw.mut_store(), env);
+        let held = self.held(env);
+        self.compaction.cut(index, held, self.raw.mut_store(), env);
     }
 
     /// The snapshot for other members is ready, or could not be made. If it is ready, the member that waits

@@ -26,13 +26,15 @@ pub(super) struct ApplyQueue {
     /// Last index that the apply thread has received.
     queued: u64,
     queued_bytes: usize,
+    /// The newest received snapshot, and once that is installed, the last entry that was committed by then.
+    installs_upto: u64,
 }
 
 impl ApplyQueue {
     /// `applied` is the position of the state machine. `queued` is higher if a received snapshot is still to
     /// be installed.
     pub fn new(group: u64, applied: (u64, u64), queued: u64) -> Self {
-        Self { group, applied, committed: queued, queued, queued_bytes: 0 }
+        Self { group, applied, committed: queued, queued, queued_bytes: 0, installs_upto: queued }
     }
 
     /// Index and term of the last applied entry.
@@ -102,12 +104,18 @@ impl ApplyQueue {
 
     /// A received snapshot of `index` goes to the apply thread.
     pub fn snapshot_queued(&mut self, index: u64) {
-        (self.committed, self.queued) = (index, index);
+        (self.committed, self.queued, self.installs_upto) = (index, index, index);
     }
 
     /// The apply thread has installed a received snapshot.
     pub fn snapshot_installed(&mut self, index: u64, term: u64) {
         self.applied = self.applied.max((index, term));
+        self.installs_upto = self.committed;
+    }
+
+    /// Whether a received snapshot, or an entry that had to wait for it, is not applied yet.
+    pub fn installs_snapshot(&self) -> bool {
+        self.applied.0 < self.installs_upto
     }
 
     fn has_room(&self) -> bool {
@@ -146,5 +154,19 @@ mod tests {
         assert_eq!(queue.left_in_log(), None);
         queue.snapshot_installed(9, 4);
         assert_eq!(queue.applied(), (9, 4));
+    }
+
+    #[test]
+    fn an_installation_includes_the_entries_that_waited_for_it() {
+        assert!(ApplyQueue::new(3, (0, 0), 9).installs_snapshot(), "it is repeated after a restart");
+        let mut queue = ApplyQueue::new(3, (1, 1), 1);
+        assert!(!queue.installs_snapshot());
+        queue.snapshot_queued(9);
+        queue.offer_committed(20);
+        queue.snapshot_installed(9, 4);
+        assert!(queue.installs_snapshot());
+        queue.offer_committed(30);
+        queue.entries_applied(20, 4, 0);
+        assert!(!queue.installs_snapshot());
     }
 }

@@ -8,9 +8,10 @@ use crate::apply::Job;
 use crate::env::Env;
 use crate::log::GroupLog;
 
-/// While a snapshot is on its way to a member, the log keeps the entries after it, up to this many times
-/// [`Compaction::keep`].
-const HELD_FOR_SNAPSHOT: u64 = 8;
+/// For a member that catches up from a snapshot, the log grows to at most this many times
+/// [`Compaction::keep`], and by at most this many bytes.
+const HELD_KEEPS_MAX: u64 = 100;
+const HELD_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug)]
 pub(super) struct Compaction {
@@ -21,6 +22,8 @@ pub(super) struct Compaction {
     flushing: bool,
     /// The log engine needs the space. So the next cut keeps no entries for members that lag behind.
     urgent: bool,
+    /// Bytes of entries that were applied since the log had to keep more than `keep` for such a member.
+    held_bytes: u64,
 }
 
 /// The part of the log that can be removed.
@@ -32,7 +35,7 @@ struct Cut {
 
 impl Compaction {
     pub fn new(group: u64, keep: u64) -> Self {
-        Self { group, keep, flushing: false, urgent: false }
+        Self { group, keep, flushing: false, urgent: false, held_bytes: 0 }
     }
 
     /// The log engine needs the space of this group's old entries.
@@ -40,18 +43,24 @@ impl Compaction {
         self.urgent = true;
     }
 
+    /// Entries of this size were applied, up to `index`. Here and below, `held` is the index after which
+    /// members need the log to catch up from their snapshots.
+    pub fn applied(&mut self, index: u64, bytes: usize, held: Option<u64>) {
+        let is_held = held.is_some_and(|held| held.saturating_add(self.keep) < index);
+        self.held_bytes = if is_held { self.held_bytes + bytes as u64 } else { 0 };
+    }
+
     /// Asks the apply thread to make the state durable, if the log should be cut. `applied` is the last
     /// applied entry.
-    pub fn flush_if_due(&mut self, applied: u64, log: &GroupLog, env: &Env) {
-        if self.begin_flush(applied, log.start().index) {
+    pub fn flush_if_due(&mut self, applied: u64, held: Option<u64>, log: &GroupLog, env: &Env) {
+        if self.begin_flush(applied, log.start().index, held) {
             env.apply(Job::Flush { group: self.group, index: applied });
         }
     }
 
-    /// Cuts the log. The state machine holds everything up to `index` durably. `snapshot` is the index of the
-    /// oldest snapshot on its way to a member.
-    pub fn cut(&mut self, index: u64, snapshot: Option<u64>, log: &mut GroupLog, env: &mut Env) {
-        let Cut { upto, urgent } = self.flushed(index, snapshot);
+    /// Cuts the log. The state machine holds everything up to `index` durably.
+    pub fn cut(&mut self, index: u64, held: Option<u64>, log: &mut GroupLog, env: &mut Env) {
+        let Cut { upto, urgent } = self.flushed(index, held);
         if upto <= log.start().index {
             return;
         }
@@ -69,22 +78,26 @@ impl Compaction {
 
     /// Whether the state machine must be made durable now, so that the log can be cut. `applied` is its last
     /// applied entry. The log begins after `start`.
-    fn begin_flush(&mut self, applied: u64, start: u64) -> bool {
-        let is_due = self.urgent || applied.saturating_sub(start) >= 2 * self.keep.max(1);
+    fn begin_flush(&mut self, applied: u64, start: u64, held: Option<u64>) -> bool {
+        let least = if self.urgent { 1 } else { self.keep.max(1) };
+        let is_due = self.upto(applied, held).saturating_sub(start) >= least;
         let begins = is_due && !self.flushing;
         self.flushing |= begins;
         begins
     }
 
-    fn flushed(&mut self, index: u64, snapshot: Option<u64>) -> Cut {
+    fn flushed(&mut self, index: u64, held: Option<u64>) -> Cut {
         self.flushing = false;
-        let urgent = std::mem::take(&mut self.urgent);
-        let mut upto = index.saturating_sub(if urgent { 0 } else { self.keep });
-        if let Some(snapshot) = snapshot {
-            let longest = index.saturating_sub(self.keep.saturating_mul(HELD_FOR_SNAPSHOT));
-            upto = upto.min(snapshot).max(longest);
-        }
-        Cut { upto, urgent }
+        Cut { upto: self.upto(index, held), urgent: std::mem::take(&mut self.urgent) }
+    }
+
+    /// The last entry to cut from a log that is applied up to `index`. Beyond the limits, nothing is held,
+    /// because a part of the entries would not save the member another snapshot.
+    fn upto(&self, index: u64, held: Option<u64>) -> u64 {
+        let upto = index.saturating_sub(if self.urgent { 0 } else { self.keep });
+        let oldest = index.saturating_sub(self.keep.saturating_mul(HELD_KEEPS_MAX));
+        held.filter(|held| *held >= oldest && self.held_bytes <= HELD_BYTES_MAX)
+            .map_or(upto, |held| held.min(upto))
     }
 }
 
@@ -95,28 +108,44 @@ mod tests {
     #[test]
     fn the_log_is_cut_when_it_holds_twice_what_it_keeps() {
         let mut compaction = Compaction::new(3, 100);
-        assert!(!compaction.begin_flush(209, 10));
-        assert!(compaction.begin_flush(210, 10));
-        assert!(!compaction.begin_flush(500, 10), "a flush is under way");
+        assert!(!compaction.begin_flush(209, 10, None));
+        assert!(compaction.begin_flush(210, 10, None));
+        assert!(!compaction.begin_flush(500, 10, None), "a flush is under way");
         assert_eq!(compaction.flushed(210, None), Cut { upto: 110, urgent: false });
-        assert!(compaction.begin_flush(500, 110));
+        assert!(compaction.begin_flush(500, 110, None));
     }
 
     #[test]
     fn an_urgent_cut_keeps_nothing_once() {
         let mut compaction = Compaction::new(3, 100);
         compaction.request();
-        assert!(compaction.begin_flush(20, 10));
+        assert!(compaction.begin_flush(20, 10, None));
         assert_eq!(compaction.flushed(20, None), Cut { upto: 20, urgent: true });
-        assert!(!compaction.begin_flush(21, 20));
+        assert!(!compaction.begin_flush(21, 20, None));
     }
 
     #[test]
-    fn a_snapshot_on_its_way_holds_the_cut_back_within_limits() {
+    fn a_held_log_is_neither_cut_nor_flushed_again_and_again() {
         let mut compaction = Compaction::new(3, 100);
+        assert!(compaction.begin_flush(1_000, 10, Some(300)));
         assert_eq!(compaction.flushed(1_000, Some(300)).upto, 300);
-        assert_eq!(compaction.flushed(1_000, Some(150)).upto, 200);
         compaction.request();
-        assert_eq!(compaction.flushed(1_000, Some(300)), Cut { upto: 300, urgent: true });
+        assert!(!compaction.begin_flush(1_001, 300, Some(300)));
+        assert_eq!(compaction.flushed(1_000, Some(350)), Cut { upto: 350, urgent: true });
+    }
+
+    #[test]
+    fn the_log_is_held_only_within_its_limits() {
+        let mut compaction = Compaction::new(3, 100);
+        assert_eq!(compaction.flushed(10_300, Some(300)).upto, 300);
+        assert_eq!(compaction.flushed(10_301, Some(300)).upto, 10_201);
+
+        compaction.applied(999, HELD_BYTES_MAX as usize, Some(300));
+        assert!(!compaction.begin_flush(999, 300, Some(300)));
+        compaction.applied(1_000, 1, Some(300));
+        assert!(compaction.begin_flush(1_000, 300, Some(300)));
+        assert_eq!(compaction.flushed(1_000, Some(300)).upto, 900);
+        compaction.applied(1_001, 1, Some(1_000));
+        assert_eq!(compaction.flushed(2_000, Some(1_000)).upto, 1_000, "the next snapshot starts afresh");
     }
 }

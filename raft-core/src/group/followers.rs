@@ -13,6 +13,9 @@ use super::snapshot_delivery::SnapshotDelivery;
 use crate::stall::Stall;
 use crate::{BootTime, Progress};
 
+/// The log is not held for a member that has been silent for this long. A restart takes less.
+const HELD_IN_SILENCE: Duration = Duration::from_secs(60);
+
 /// One record for each member of the group, kept since this leader's term began.
 #[derive(Debug, Default)]
 pub(super) struct Followers(Vec<Follower>);
@@ -30,6 +33,9 @@ pub(super) struct Follower {
     stalled_at: Option<BootTime>,
     pub acknowledgements: Acknowledgements,
     pub snapshot: SnapshotDelivery,
+    /// Index of the snapshot that is made for it or was sent to it, until it has all committed entries.
+    pub catches_up_from: Option<u64>,
+    pub installs_snapshot: bool,
 }
 
 impl Followers {
@@ -64,12 +70,32 @@ impl Followers {
         self.get(id).map_or(Duration::from_nanos(now.0), |follower| follower.silence(now))
     }
 
-    /// Notes which entries each member has. `last` is the last index of this leader.
-    pub fn note_progress(&mut self, members: &ProgressTracker, last: u64, now: BootTime) {
+    /// Notes which entries each member has. `committed` and `last` are the indexes of this leader.
+    pub fn note_progress(&mut self, members: &ProgressTracker, committed: u64, last: u64, now: BootTime) {
         for follower in &mut self.0 {
             let matched = members.get(follower.id).map_or(0, |p| p.matched);
             follower.progress(matched, last, now);
+            follower.catches_up_from.take_if(|_| matched >= committed);
         }
+    }
+
+    /// The index after which members need the log to catch up from their snapshots. The log begins after
+    /// `start`, so it is of no use to a member that needs earlier entries.
+    pub fn held(&self, start: u64, now: BootTime) -> Option<u64> {
+        let responding = self.0.iter().filter(|follower| follower.silence(now) < HELD_IN_SILENCE);
+        let needs = responding.filter_map(|follower| Some(follower.catches_up_from?.max(follower.matched)));
+        needs.filter(|index| *index >= start).min()
+    }
+
+    /// See [`crate::Handle::members_in_snapshot`].
+    pub fn in_snapshot(&self) -> Vec<u64> {
+        let waits =
+            |follower: &Follower| follower.catches_up_from.is_some_and(|index| follower.matched < index);
+        self.0
+            .iter()
+            .filter(|follower| follower.installs_snapshot || waits(follower))
+            .map(|it| it.id)
+            .collect()
     }
 
     /// The status of each other member as the leader `me` sees it, ordered by ID.
@@ -171,6 +197,8 @@ impl Follower {
             stalled_at: None,
             acknowledgements: Acknowledgements::default(),
             snapshot: SnapshotDelivery::default(),
+            catches_up_from: None,
+            installs_snapshot: false,
         }
     }
 

@@ -101,6 +101,7 @@ pub(crate) struct Published {
     /// The followers that report a stalled state machine.
     pub stalled: Mutex<Vec<u64>>,
     pub stalled_transferees: Mutex<Vec<u64>>,
+    pub in_snapshot: Mutex<Vec<u64>>,
     pub lease: Option<Arc<Lease>>,
     /// When this member last received a message from its leader (CLOCK_BOOTTIME in ns). 0 if never.
     pub leader_message_ns: AtomicU64,
@@ -116,6 +117,7 @@ impl Published {
             full_disks: watch::Sender::default(),
             stalled: Mutex::default(),
             stalled_transferees: Mutex::default(),
+            in_snapshot: Mutex::default(),
             lease,
             leader_message_ns: AtomicU64::new(0),
             timing: Mutex::default(),
@@ -281,6 +283,7 @@ impl Group {
     pub fn end_round(&mut self, env: &Env) {
         self.notice_role(env);
         self.timeout.written();
+        self.raw.mut_store().end_round();
         self.renew_lease(env);
         // The status comes first. When a read returns, it already includes what the read has seen.
         self.publish(env);
@@ -300,12 +303,19 @@ impl Group {
     fn publish(&mut self, env: &Env) {
         if self.leads() {
             let raft = &self.raw.raft;
-            self.followers.note_progress(raft.prs(), raft.raft_log.last_index(), env.now);
+            self.followers.note_progress(
+                raft.prs(),
+                raft.raft_log.committed,
+                raft.raft_log.last_index(),
+                env.now,
+            );
         }
         let full_disks = if self.leads() { self.followers.full_disks() } else { Vec::new() };
         if *self.published.full_disks.borrow() != full_disks {
             self.published.full_disks.send_replace(full_disks);
         }
+        *self.published.in_snapshot.lock() =
+            if self.leads() { self.followers.in_snapshot() } else { Vec::new() };
         *self.published.stalled.lock() = if self.leads() { self.followers.stalled() } else { Vec::new() };
         *self.published.stalled_transferees.lock() =
             if self.leads() { self.stalled_transferees(env) } else { Vec::new() };

@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::BootTime;
 use crate::log::{GroupLog, MadeSnapshot, SnapshotSlot};
+use crate::{BootTime, snapshots};
 
 /// A snapshot is removed this long after it was made.
 const KEPT: Duration = Duration::from_secs(60);
@@ -35,6 +35,14 @@ impl OutgoingSnapshot {
         self.request = rand::random();
         log.set_snapshot(SnapshotSlot::Making { by });
         Some(self.request)
+    }
+
+    /// The member for which a snapshot is being made.
+    pub fn wanted_by(log: &GroupLog) -> Option<u64> {
+        log.with_snapshot(|slot| match slot {
+            SnapshotSlot::Wanted { by } | SnapshotSlot::Making { by } => Some(*by),
+            SnapshotSlot::None | SnapshotSlot::Ready(_) => None,
+        })
     }
 
     /// The snapshot for this request is ready, or could not be made. Returns the member that waits for it and
@@ -97,9 +105,7 @@ impl OutgoingSnapshot {
 /// Removes the file of a snapshot. The transport has the file open, so it can go on sending it.
 fn remove_file(slot: &SnapshotSlot) {
     match slot {
-        SnapshotSlot::Ready(made) => {
-            let _ = std::fs::remove_file(&made.file);
-        }
+        SnapshotSlot::Ready(made) => snapshots::remove_file(&made.file),
         SnapshotSlot::None | SnapshotSlot::Wanted { .. } | SnapshotSlot::Making { .. } => {}
     }
 }

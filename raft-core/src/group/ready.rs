@@ -53,6 +53,11 @@ impl Group {
         self.apply_committed(&mut ready, entries, snapshot, env);
         self.advance(ready, env);
         if let Some(request) = self.outgoing_snapshot.request(self.raw.mut_store(), env.now) {
+            let member = OutgoingSnapshot::wanted_by(self.raw.store());
+            if let Some(follower) = member.and_then(|member| self.followers.get_mut(member)) {
+                // The snapshot will be of this entry or a later one.
+                follower.catches_up_from = Some(self.apply_queue.applied().0);
+            }
             env.apply(Job::Snapshot { group: self.id, request });
         }
     }
@@ -232,6 +237,7 @@ impl Group {
             counts_on,
             disk_full: env.space.is_full(),
             only_log_is_slow: stall == Some(Stall::Log),
+            installs_snapshot: is_response && self.installs_snapshot(),
             without_majority: asks_vote && self.membership.ignores_voters(),
             ..Envelope::default()
         };
@@ -243,6 +249,7 @@ impl Group {
             Some(file) => {
                 if let Some(follower) = self.followers.get_mut(to) {
                     follower.snapshot.begin(self.ticks);
+                    follower.catches_up_from = Some(index);
                 }
                 env.transport.send_snapshot(envelope, file);
             }

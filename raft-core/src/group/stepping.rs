@@ -194,7 +194,8 @@ impl Group {
 
     /// Records what an accepted message says about its sender.
     pub(super) fn note_received(&mut self, received: &Received, env: &Env) {
-        let Received { from, kind, term, sent_at_ns, echo, promise, disk_full, stall } = *received;
+        let Received { from, kind, term, sent_at_ns, echo, promise, disk_full, stall, installs_snapshot } =
+            *received;
         let is_response = term == self.raw.raft.term
             && matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
         if self.leads()
@@ -204,6 +205,7 @@ impl Group {
             if is_response {
                 follower.responded(echo, env.now);
                 follower.reported(stall, env.now);
+                follower.installs_snapshot = installs_snapshot;
             }
         }
         let raft = &self.raw.raft;
@@ -247,8 +249,9 @@ pub(super) struct Received {
     /// The promise that comes with the echo. Zero if the sender states none.
     promise: Duration,
     disk_full: bool,
-    /// Only responses report it.
+    /// Only responses report these two.
     stall: Option<Stall>,
+    installs_snapshot: bool,
 }
 
 impl Received {
@@ -263,6 +266,7 @@ impl Received {
             echo: BootTime(envelope.echo_ns),
             promise: Duration::from_millis(envelope.promise_ms.into()),
             disk_full: envelope.disk_full,
+            installs_snapshot: envelope.installs_snapshot,
             stall: (priority == STALLED_PRIORITY).then_some(if envelope.only_log_is_slow {
                 Stall::Log
             } else {

@@ -2,7 +2,7 @@
 
 use proto::raftcore::Envelope;
 use raft::eraftpb::Entry;
-use raft::{INVALID_ID, SnapshotStatus, StateRole};
+use raft::{INVALID_ID, ProgressState, SnapshotStatus, StateRole};
 
 use super::Group;
 use super::elections::{is_campaign_cheap, is_last_resort, tick_heartbeats_only, tick_without_campaign};
@@ -61,7 +61,10 @@ impl Group {
                 }
                 // With a slow log, seconds may pass between two ticks.
                 if self.ticks % SILENCES_EVERY == self.id % SILENCES_EVERY || env.stalls.is_log_slow() {
-                    OutgoingSnapshot::remove_old(self.raw.mut_store(), env.now);
+                    // Otherwise, the transport would close the file's last handle, and stall all connections.
+                    if !self.raw.raft.prs().iter().any(|(_, p)| p.state == ProgressState::Snapshot) {
+                        OutgoingSnapshot::remove_old(self.raw.mut_store(), env.now);
+                    }
                     self.resign_if_unfit(env);
                     due = true;
                 }

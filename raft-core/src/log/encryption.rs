@@ -30,8 +30,8 @@ pub(crate) fn encrypted<'a>(cipher: &Cipher, group: u64, entries: &'a [Entry]) -
     entries.iter().map(encrypt).collect()
 }
 
-pub(super) fn decrypt(cipher: &Cipher, group: u64, entries: &mut [Entry]) -> io::Result<()> {
-    for entry in entries.iter_mut().filter(|entry| entry.sync_log && cipher.can_decrypt()) {
+pub(super) fn decrypt(cipher: &Cipher, group: u64, entry: &mut Entry) -> io::Result<()> {
+    if entry.sync_log && cipher.can_decrypt() {
         let place = place(group, entry);
         for part in [&mut entry.data, &mut entry.context].into_iter().filter(|part| !part.is_empty()) {
             *part = cipher.decrypt(&place, part)?.into();
@@ -106,7 +106,7 @@ fn copy(from: &Log, to: &Log, group: u64) -> raft_engine::Result<()> {
             Some(COPIED_BYTES_MAX),
             &mut entries,
         )? as u64;
-        decrypt(&from.cipher, group, &mut entries)?;
+        entries.iter_mut().try_for_each(|entry| decrypt(&from.cipher, group, entry))?;
         batch.append(group, &encrypted(&to.cipher, group, &entries));
         to.engine.write(&mut batch.engine, true)?;
     }

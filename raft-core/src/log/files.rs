@@ -100,6 +100,8 @@ impl FileSystem for LogFiles {
     }
 
     fn new_reader(&self, file: Arc<LogFile>) -> io::Result<Self::Reader> {
+        #[cfg(test)]
+        super::tests::before_read();
         DefaultFileSystem.new_reader(file.file.clone())
     }
 

@@ -1,6 +1,6 @@
 //! One group's log as raft-rs reads it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,7 +12,11 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::cache::Cache;
 use super::{Entries, Found, LogEngine};
-use crate::BootTime;
+use crate::{BootTime, snapshots};
+
+/// About this many bytes of entries are read from the disk for followers in one round. raft-rs would fill a
+/// follower's whole window at once, which takes longer than a lease lasts. It asks again at each response.
+const SENT_FROM_DISK_MAX: u64 = 4 << 20;
 
 /// State of a group's snapshot for other members.
 #[derive(Default)]
@@ -44,7 +48,8 @@ pub(crate) struct GroupLog {
     start: LogStart,
     last: u64,
     cache: Cache,
-    // raft-rs requests a snapshot through a shared reference.
+    // raft-rs requests entries and snapshots through a shared reference.
+    sent_from_disk: Cell<u64>,
     snapshot: RefCell<SnapshotSlot>,
 }
 
@@ -64,8 +69,14 @@ impl GroupLog {
             start: found.start,
             last: found.last,
             cache: Cache::default(),
+            sent_from_disk: Cell::new(0),
             snapshot: RefCell::default(),
         }
+    }
+
+    /// Allows further reads for followers.
+    pub fn end_round(&mut self) {
+        self.sent_from_disk.set(0);
     }
 
     /// Records entries that were just written.
@@ -112,31 +123,26 @@ impl GroupLog {
         if high > self.last + 1 {
             return Err(StorageError::Unavailable.into());
         }
-        let mut entries = Vec::new();
-        let cached_from = self.cache.first().unwrap_or(high).clamp(low, high);
-        if low < cached_from {
-            // The engine's own limit is in encoded bytes, too.
-            let limit = usize::try_from(max_bytes).unwrap_or(usize::MAX);
-            let count = self
-                .engine
-                .fetch_entries_to::<Entries>(self.group, low, cached_from, Some(limit), &mut entries)
-                .map_err(|e| raft::Error::Store(StorageError::Other(Box::new(e))))?;
-            super::encryption::decrypt(&self.cipher, self.group, &mut entries)
-                .map_err(|e| raft::Error::Store(StorageError::Other(Box::new(e))))?;
-            if (count as u64) < cached_from - low {
-                return Ok(entries);
-            }
-        }
-        let mut bytes: u64 = entries.iter().map(size).sum();
-        for index in cached_from..high {
-            let entry = self.cache.get(index).ok_or(StorageError::Unavailable)?;
-            bytes += size(entry);
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        for index in low..high {
+            let entry =
+                self.cache.get(index).map_or_else(|| self.stored(index), |entry| Ok(entry.clone()))?;
+            bytes += size(&entry);
             if bytes > max_bytes && !entries.is_empty() {
                 break;
             }
-            entries.push(entry.clone());
+            entries.push(entry);
         }
         Ok(entries)
+    }
+
+    /// Reads from the engine. Only its read of a single entry keeps a purge from moving the entry and deleting
+    /// its file meanwhile, so never use `fetch_entries_to` on a running log (rule 15).
+    fn stored(&self, index: u64) -> raft::Result<Entry> {
+        let entry = self.engine.get_entry::<Entries>(self.group, index).map_err(unreadable)?;
+        let mut entry = entry.ok_or(StorageError::Unavailable)?;
+        super::encryption::decrypt(&self.cipher, self.group, &mut entry).map_err(unreadable)?;
+        Ok(entry)
     }
 
     fn hard_state(&self) -> &HardState {
@@ -154,9 +160,20 @@ impl Storage for GroupLog {
         low: u64,
         high: u64,
         max_size: impl Into<Option<u64>>,
-        _context: GetEntriesContext,
+        context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        self.read(low, high, max_size.into().unwrap_or(u64::MAX))
+        let is_rationed = context.can_async()
+            && low > self.start.index
+            && self.cache.first().is_none_or(|first| low < first);
+        if is_rationed && self.sent_from_disk.get() >= SENT_FROM_DISK_MAX {
+            return Err(StorageError::LogTemporarilyUnavailable.into());
+        }
+        let entries = self.read(low, high, max_size.into().unwrap_or(u64::MAX))?;
+        if is_rationed {
+            let bytes: usize = entries.iter().map(crate::apply::entry_bytes).sum();
+            self.sent_from_disk.set(self.sent_from_disk.get() + bytes as u64);
+        }
+        Ok(entries)
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
@@ -166,14 +183,7 @@ impl Storage for GroupLog {
         if index < self.start.index {
             return Err(StorageError::Compacted.into());
         }
-        if let Some(entry) = self.cache.get(index) {
-            return Ok(entry.term);
-        }
-        match self.engine.get_entry::<Entries>(self.group, index) {
-            Ok(Some(entry)) => Ok(entry.term),
-            Ok(None) => Err(StorageError::Unavailable.into()),
-            Err(e) => Err(raft::Error::Store(StorageError::Other(Box::new(e)))),
-        }
+        self.cache.get(index).map_or_else(|| Ok(self.stored(index)?.term), |entry| Ok(entry.term))
     }
 
     fn first_index(&self) -> raft::Result<u64> {
@@ -197,7 +207,7 @@ impl Storage for GroupLog {
             SnapshotSlot::None => *slot = SnapshotSlot::Wanted { by: to },
             SnapshotSlot::Ready(old) => {
                 // The file may still be on its way to a member. The sender has it open.
-                let _ = std::fs::remove_file(&old.file);
+                snapshots::remove_file(&old.file);
                 *slot = SnapshotSlot::Wanted { by: to };
             }
         }
@@ -214,6 +224,10 @@ fn serves(made: &MadeSnapshot, request_index: u64, to: u64, log_start: u64) -> b
             .iter()
             .any(|ids| ids.contains(&to));
     made.metadata.index >= request_index.max(log_start) && known
+}
+
+fn unreadable(error: impl std::error::Error + Send + Sync + 'static) -> StorageError {
+    StorageError::Other(Box::new(error))
 }
 
 fn size(entry: &Entry) -> u64 {

@@ -1,3 +1,4 @@
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::process::Command as Process;
 
@@ -228,6 +229,59 @@ fn purge_earlier_files(log: &Log) {
         });
     }
     log.purge();
+}
+
+thread_local! {
+    static BEFORE_READ: RefCell<Option<Box<dyn FnMut()>>> = const { RefCell::new(None) };
+}
+
+/// Called whenever the engine reads from a file.
+pub(super) fn before_read() {
+    BEFORE_READ.with_borrow_mut(|act| act.as_mut().map(|act| act()));
+}
+
+#[test]
+fn rule_15_a_purge_between_two_reads_does_not_fail_the_second() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open_with_small_files(dir.path());
+    write(&log, |batch| batch.begin(GROUP, at(1, 1), &hard_state(1, 0, 1), None));
+    for index in 2..6 {
+        write(&log, |batch| batch.append(GROUP, &entries(index..index + 1, 1, 8)));
+    }
+    let files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
+    let first_file = files.filter(|file| file.extension().is_some_and(|it| it == "raftlog")).min().unwrap();
+    let group = log.group(GROUP, &log.find(GROUP).unwrap().unwrap(), raft::eraftpb::ConfState::default());
+
+    // The purge begins during the first read. Each read gives it time, but cannot wait for its end, because
+    // the read may hold a lock that the purge needs.
+    let ((begin, begun), (end, ended)) = (std::sync::mpsc::channel(), std::sync::mpsc::channel::<()>());
+    let purge = std::thread::spawn(move || {
+        begun.recv().unwrap();
+        purge_earlier_files(&log);
+        drop(end);
+    });
+    BEFORE_READ.set(Some(Box::new(move || {
+        let _ = begin.send(());
+        let _ = ended.recv_timeout(Duration::from_secs(1));
+    })));
+    assert_eq!(indexes(group.read(2, 6, u64::MAX)), [2, 3, 4, 5]);
+    BEFORE_READ.take();
+    purge.join().unwrap();
+    assert!(!first_file.exists());
+}
+
+#[test]
+fn a_round_reads_only_a_part_of_a_long_log_for_followers() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut group = filled(&open(dir.path()).log);
+    let send = |group: &GroupLog, from| group.entries(from, 100, 1 << 20, GetEntriesContext::empty(true));
+    assert_eq!((0..100).take_while(|_| send(&group, 2).is_ok()).count(), 5);
+    assert_eq!(send(&group, 2), Err(StorageError::LogTemporarilyUnavailable.into()));
+    assert_eq!(send(&group, 1), Err(StorageError::Compacted.into()));
+    assert_eq!(indexes(send(&group, 99)), [99], "a follower that keeps up is served from memory");
+    assert!(group.entries(2, 100, None, GetEntriesContext::empty(false)).is_ok(), "applying cannot wait");
+    group.end_round();
+    assert!(send(&group, 2).is_ok());
 }
 
 /// The test runs itself under strace, which fails one sync of the directory after the other.

@@ -15,6 +15,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Status};
 
 use super::{GreetError, Handshake, IDENTITY, Inbound, connect_admitted, failure};
+use crate::snapshots::SYNC_EVERY_BYTES;
 
 const CHUNK_BYTES: usize = 1 << 20;
 /// If the next chunk does not arrive within this time, the transfer ends.
@@ -126,6 +127,10 @@ async fn receive_into(
         }
         file.write_all(&inbound.cipher().frames(&chunk.data)).await.map_err(io)?;
         received += chunk.data.len() as u64;
+        if received % SYNC_EVERY_BYTES < chunk.data.len() as u64 {
+            file.flush().await.map_err(io)?;
+            file.sync_data().await.map_err(io)?;
+        }
     }
     // The whole file is checked against the snapshot's descriptor and synced before raft-rs gets the message.
     file.flush().await.map_err(io)?;

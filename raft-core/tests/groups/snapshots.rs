@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::cluster::{Cluster, change, eventually};
+use crate::cluster::{Cluster, GROUP, change, eventually};
 use proto::eraftpb::ConfChangeType;
 use raft_core::{GroupConfig, Start};
 
@@ -147,6 +147,60 @@ async fn a_newcomer_needs_a_snapshot_even_while_the_log_is_whole() {
     // The log alone would lack the first membership.
     received(&cluster, 2, 1).await;
     assert_eq!(cluster.member(2).book.mark().conf_state.learners, [2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_says_that_it_installs_and_skips_to_the_newest_waiting_snapshot() {
+    let mut cluster = Cluster::bootstrapped(1, short).await;
+    cluster.add(2);
+    cluster.begin(2, Start::Empty).await;
+    let (release, held) = std::sync::mpsc::channel::<()>();
+    let (begin, begun) = tokio::sync::oneshot::channel();
+    cluster.member(2).book.on_install(move || {
+        begin.send(()).unwrap();
+        let _ = held.recv();
+    });
+    cluster.change(change(&[(ConfChangeType::AddLearnerNode, 2)])).await.unwrap();
+    begun.await.unwrap();
+
+    // While the first snapshot is being installed, two more arrive, each with entries behind it.
+    for round in 0..3 {
+        let index = cluster.write("between").await.index;
+        eventually("its log has all", || (cluster.status(2).committed >= index).then_some(())).await;
+        let is_level = || cluster.status(1).progress[0].matched >= cluster.status(1).committed;
+        eventually("the leader knows", || is_level().then_some(())).await;
+        if round == 2 {
+            break;
+        }
+        eventually("it says so", || cluster.handle(2).installs_snapshot().then_some(())).await;
+        cluster.wire.isolate(2, &[1]);
+        write_many(&cluster, 0..50).await;
+        log_is_cut(&cluster, index + 20).await;
+        cluster.wire.heal();
+        eventually("a snapshot", || (cluster.status(2).first > index + 20).then_some(())).await;
+    }
+    assert_eq!(cluster.handle(1).members_in_snapshot(GROUP), [2]);
+
+    drop(release);
+    let records = cluster.member(1).book.records();
+    eventually("it has all", || (cluster.member(2).book.records() == records).then_some(())).await;
+    let is_over =
+        || !cluster.handle(2).installs_snapshot() && cluster.handle(1).members_in_snapshot(GROUP).is_empty();
+    eventually("the installation ends", || is_over().then_some(())).await;
+    received(&cluster, 2, 2).await;
+    assert!(!cluster.member(2).book.applied_twice());
+    assert_eq!(std::fs::read_dir(cluster.handle(2).snapshot_dir()).unwrap().count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_are_applied_during_a_slow_flush_and_the_log_is_cut_only_after_it() {
+    let cluster = Cluster::bootstrapped(1, short).await;
+    let (release, held) = std::sync::mpsc::channel::<()>();
+    cluster.member(1).book.on_flush(move || held.recv().unwrap_or_default());
+    write_many(&cluster, 0..50).await;
+    assert_eq!(cluster.status(1).first, 2);
+    drop(release);
+    log_is_cut(&cluster, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -101,3 +101,48 @@ fn a_leader_waits_while_a_member_checks_a_snapshot_that_has_arrived() {
     rig.receive(MessageType::MsgAppendResponse, 3, 2, Message { index: 2, ..Message::default() });
     assert!(!waits(&mut rig, 0), "the member has responded");
 }
+
+/// Commits 3,000 entries, for which the log is cut, and returns the index after which it begins.
+fn start_after_writes(rig: &mut Rig) -> u64 {
+    (0..3_000).for_each(|_| rig.propose("x"));
+    while rig.group.raw.raft.raft_log.last_index() < rig.applied() + 3_000 {
+        rig.round();
+    }
+    rig.respond(MessageType::MsgAppendResponse, rig.group.raw.raft.raft_log.last_index());
+    rig.group.end_round(&rig.env);
+    rig.group.flushed(rig.applied(), &mut rig.env);
+    rig.group.raw.store().start().index
+}
+
+#[test]
+fn the_log_is_held_from_the_request_of_a_snapshot_until_the_member_has_caught_up() {
+    let mut rig = leader_of_an_empty_member();
+    let request = snapshot_request(&mut rig).unwrap();
+    assert_eq!(start_after_writes(&mut rig), 2, "the snapshot is being written");
+
+    let made = made(&rig);
+    rig.group.snapshot_made(request, Some(made), &rig.env);
+    rig.receive(MessageType::MsgHeartbeatResponse, 3, 2, Message::default());
+    assert_eq!(start_after_writes(&mut rig), 2, "it is on its way");
+    assert!(rig.on_disk_at(MessageType::MsgSnapshot).is_some());
+    assert_eq!(rig.group.followers.in_snapshot(), [3]);
+
+    for index in [2, 500] {
+        rig.receive(MessageType::MsgAppendResponse, 3, 2, Message { index, ..Message::default() });
+        assert_eq!(start_after_writes(&mut rig), index, "the member continues from the log");
+    }
+    assert!(rig.group.followers.in_snapshot().is_empty());
+
+    let index = rig.applied();
+    rig.receive(MessageType::MsgAppendResponse, 3, 2, Message { index, ..Message::default() });
+    rig.group.end_round(&rig.env);
+    assert_eq!(start_after_writes(&mut rig), rig.applied() - 1_000);
+}
+
+#[test]
+fn the_log_is_not_held_for_a_member_that_has_died() {
+    let mut rig = sender();
+    assert_eq!(start_after_writes(&mut rig), 2);
+    rig.env.now = rig.env.now + Duration::from_secs(60);
+    assert_eq!(start_after_writes(&mut rig), rig.applied() - 1_000);
+}

@@ -8,13 +8,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::eraftpb::{ConfState, Entry, Message as Envelope, Snapshot, SnapshotMetadata};
-use raft_core::{Committed, Mark, Outcome, SnapshotWriter, StateMachine};
+use raft_core::{Committed, Flusher, Mark, Outcome, SnapshotWriter, StateMachine};
 
 /// Content of a ledger, shared with the test.
 pub struct Book {
     file: PathBuf,
     pages: Mutex<Pages>,
     on_install: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    on_flush: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
 #[derive(Clone, Default)]
@@ -31,7 +32,12 @@ impl Book {
     /// Reads the content of the file. Without a file, the book is empty.
     pub fn open(file: PathBuf) -> Arc<Self> {
         let pages = std::fs::read(&file).map(|bytes| decode(&bytes).unwrap()).unwrap_or_default();
-        Arc::new(Self { file, pages: Mutex::new(pages), on_install: Mutex::default() })
+        Arc::new(Self {
+            file,
+            pages: Mutex::new(pages),
+            on_install: Mutex::default(),
+            on_flush: Mutex::default(),
+        })
     }
 
     pub fn records(&self) -> Vec<String> {
@@ -68,6 +74,11 @@ impl Book {
     /// Calls `act` before the next snapshot is installed.
     pub fn on_install(&self, act: impl FnOnce() + Send + 'static) {
         *self.on_install.lock() = Some(Box::new(act));
+    }
+
+    /// Makes the next flush run on another thread, and call `act` first.
+    pub fn on_flush(&self, act: impl FnOnce() + Send + 'static) {
+        *self.on_flush.lock() = Some(Box::new(act));
     }
 
     /// Makes apply calls wait until `release`.
@@ -110,6 +121,14 @@ impl StateMachine for Ledger {
 
     fn flush(&mut self) -> io::Result<()> {
         self.book.save()
+    }
+
+    fn flusher(&mut self) -> Option<Flusher> {
+        let (act, book) = (self.book.on_flush.lock().take()?, self.book.clone());
+        Some(Box::new(move || {
+            act();
+            book.save()
+        }))
     }
 
     fn snapshot(&mut self) -> io::Result<SnapshotWriter> {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use disk::{Batch, Space};
 use prost::Message;
-use raft_core::{Committed, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
+use raft_core::{Committed, Flusher, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
 use tracing::{info, warn};
 
 use super::command::{CommandResult, StateAction, StateCommand, TimestampBound};
@@ -327,6 +327,18 @@ impl Machine {
         Ok(())
     }
 
+    /// If a defragmentation replaces the tables meanwhile, its copy is already durable.
+    fn begin_sync(&mut self) -> Flusher {
+        self.synced = Instant::now();
+        let (tables, shared) = (Arc::clone(&self.tables), Arc::clone(&self.shared));
+        Box::new(move || {
+            let began = Instant::now();
+            tables.sync()?;
+            shared.flushes.record_time(began.elapsed(), 1);
+            Ok(())
+        })
+    }
+
     /// The empty place for the next generation.
     fn next_path(&self) -> io::Result<PathBuf> {
         self.generations.remove(self.generation + 1)?;
@@ -382,19 +394,21 @@ impl StateMachine for Machine {
         }
         self.write()?;
         self.shared.announce(self.mark.index);
-        if self.synced.elapsed() >= SYNC_INTERVAL {
-            self.flush()?;
-        }
         self.sweep().map_err(storage)?;
         self.defragment_if_asked()?;
         Ok(outcomes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.synced = Instant::now();
-        self.tables.sync()?;
-        self.shared.flushes.record_time(self.synced.elapsed(), 1);
-        Ok(())
+        self.begin_sync()()
+    }
+
+    fn flusher(&mut self) -> Option<Flusher> {
+        Some(self.begin_sync())
+    }
+
+    fn wants_flush(&self) -> bool {
+        self.synced.elapsed() >= SYNC_INTERVAL
     }
 
     fn snapshot(&mut self) -> io::Result<SnapshotWriter> {

@@ -365,6 +365,20 @@ fn a_compaction_sees_the_writes_before_it_in_its_round() {
 }
 
 #[test]
+fn the_periodic_sync_is_left_to_another_thread_and_is_durable() {
+    let (dir, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (mut machine, _view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+    machine.synced = Instant::now().checked_sub(SYNC_INTERVAL).unwrap();
+    put(&mut machine, 1, "a", "1");
+    assert!(machine.wants_flush());
+    let flusher = machine.flusher().unwrap();
+    assert!(!machine.wants_flush());
+    std::thread::spawn(flusher).join().unwrap().unwrap();
+    copy_directory(dir.path(), crashed.path());
+    assert_eq!(Machine::open(crashed.path().into(), &Arc::default()).unwrap().0.mark().index, 1);
+}
+
+#[test]
 fn entries_of_another_term_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use disk::{Batch, Space};
+use disk::{Batch, Space, Threshold};
 use prost::Message;
 use raft_core::{Mark, SnapshotWriter};
 
@@ -20,8 +20,13 @@ use super::tables::Tables;
 
 const FORMAT: u32 = 1;
 
-/// Most versions per batch while a snapshot is installed. Each version writes two keys.
-const BATCH_VERSIONS_MAX: usize = 240;
+/// Most keys per batch while a snapshot is installed.
+const BATCH_KEYS_MAX: usize = 480;
+
+/// Memory in which an installation sorts the history. It arrives in the order of the keys, so written as it
+/// comes, each of millions of versions would rewrite a page of the map.
+const HISTORY_BYTES_MAX: Threshold =
+    Threshold { name: "sorted history bytes", usual: 64 << 20, smallest: 1 << 10 };
 
 /// Longest message that is accepted, in bytes. This is far above the largest transaction.
 const SNAPSHOT_MESSAGE_BYTES_MAX: usize = 16 << 20;
@@ -96,7 +101,7 @@ pub(super) fn install(
     let tables = Tables::open(path, space)?;
     let mut batch = Batch::default();
     let mut read = 0u64;
-    let mut in_batch = 0;
+    let (mut history, mut history_bytes) = (Vec::new(), 0);
     loop {
         let entry: SnapshotEntry = read_message(&mut input)?;
         if let Some(written) = entry.trailer {
@@ -106,17 +111,18 @@ pub(super) fn install(
             break;
         }
         let at = Position { revision: Revision(entry.revision), sub: entry.sub };
-        batch.put(layout::data_key(&entry.key, at), entry.version);
+        put(&tables, &mut batch, layout::data_key(&entry.key, at), entry.version)?;
         // Versions at or before the start of the history need this too, because compaction finds old versions
         // through it.
-        batch.put(layout::history_key(at), entry.key);
-        read += 1;
-        in_batch += 1;
-        if in_batch == BATCH_VERSIONS_MAX {
-            tables.write(std::mem::take(&mut batch))?;
-            in_batch = 0;
+        history_bytes += (size_of::<(Position, Bytes)>() + entry.key.len()) as u64;
+        history.push((at, entry.key));
+        if history_bytes >= HISTORY_BYTES_MAX.get() {
+            put_history(&tables, &mut batch, &mut history)?;
+            history_bytes = 0;
         }
+        read += 1;
     }
+    put_history(&tables, &mut batch, &mut history)?;
     let record = MarkRecord { index: mark.index, term: mark.term, conf_state: Some(mark.conf_state.clone()) };
     batch.put(layout::REVISION, header.revision.to_be_bytes().to_vec().into());
     batch.put(layout::COMPACTED, header.compacted.to_be_bytes().to_vec().into());
@@ -126,6 +132,17 @@ pub(super) fn install(
     tables.take_stock().map_err(io::Error::other)?;
     tables.sync()?;
     Ok(tables)
+}
+
+fn put_history(tables: &Tables, batch: &mut Batch, history: &mut Vec<(Position, Bytes)>) -> io::Result<()> {
+    history.sort_unstable_by_key(|(at, _)| *at);
+    history.drain(..).try_for_each(|(at, key)| put(tables, batch, layout::history_key(at), key))
+}
+
+/// Adds a key to the batch, and writes the batch once it is full.
+fn put(tables: &Tables, batch: &mut Batch, key: impl Into<Vec<u8>>, value: Bytes) -> io::Result<()> {
+    batch.put(key, value);
+    if batch.len() < BATCH_KEYS_MAX { Ok(()) } else { tables.write(std::mem::take(batch)) }
 }
 
 fn read_message<M: Message + Default>(input: &mut impl Read) -> io::Result<M> {

@@ -41,7 +41,9 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     let mut others = pd.members.states();
     let is_learner = others.iter().any(|it| it.member.id == own.id && !it.votes());
     others.retain(|other| other.member.id != own.id);
-    let stalled = stalled_members(pd, own.id);
+    let in_snapshot =
+        names(pd, pd.raft.members_in_snapshot(PD_GROUP), pd.raft.installs_snapshot().then_some(own.id));
+    let stalled = names(pd, pd.raft.stalled_members(PD_GROUP), pd.raft.is_stalled().then_some(own.id));
 
     let asked = async {
         if !has_leader {
@@ -112,6 +114,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         planner_stuck_ms: None,
         disk: pd.members.directory().space().full(),
         stalled,
+        in_snapshot,
         wrong_url: pd.members.wrong_url(own.id),
         cut_off: serves.then(|| pd.availability.cut_off()).flatten(),
         failed_transfers: pd.availability.failed_transfers(),
@@ -151,11 +154,14 @@ fn clock_offsets(pd: &Pd) -> Vec<(String, i64)> {
     met.filter_map(|met| Some((met.identity.name, offset(met.reading?)?))).collect()
 }
 
-/// The names of the members whose log or state machine is stalled.
-fn stalled_members(pd: &Pd, own: MemberId) -> Vec<String> {
-    let mut stalled = pd.raft.stalled_members(PD_GROUP);
-    stalled.extend(pd.raft.is_stalled().then_some(own.0));
-    stalled.into_iter().filter_map(|id| pd.members.get(MemberId(id))).map(|it| it.name).collect()
+fn names(pd: &Pd, others: Vec<u64>, own: Option<MemberId>) -> Vec<String> {
+    others
+        .into_iter()
+        .map(MemberId)
+        .chain(own)
+        .filter_map(|id| pd.members.get(id))
+        .map(|it| it.name)
+        .collect()
 }
 
 async fn standing_safe_point(pd: &Pd, cluster_id: Option<u64>) -> Option<u64> {

@@ -100,6 +100,9 @@ fn lagging(member: &MemberPart) -> Option<Check> {
         if o.lost_entries {
             return format!("{name} has lost entries that it had acknowledged and must be replaced");
         }
+        if let Some(ms) = o.stuck_ms.filter(|_| is_stuck(o) && member.in_snapshot.contains(name)) {
+            return format!("{name} needs a snapshot, and has been waiting for it for {}", duration(ms));
+        }
         let lacks = match o.lag_entries {
             Some(lag) => format!("{name} is {} behind the leader's log", count(lag, "entry")),
             None => format!("{name} follows no leader"),
@@ -120,7 +123,10 @@ fn lagging(member: &MemberPart) -> Option<Check> {
 /// Members that respond, but wait for their log or their state machine.
 pub fn stalled(member: &MemberPart) -> Option<Check> {
     let names = &member.stalled;
-    let how = |name| format!("the disk of {name} is slow or hanging: its writes have waited more than 1 s");
+    let how = |name| match member.in_snapshot.contains(name) {
+        true => format!("{name} is installing a snapshot"),
+        false => format!("the disk of {name} is slow or hanging: its writes have waited more than 1 s"),
+    };
     let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
     of_members(Code::MemberLagging, summary, names, steps::show_members())
 }

@@ -115,6 +115,8 @@ pub struct MemberPart {
     pub disk: Option<disk::Full>,
     /// Names of the members whose log or state machine is stalled. A follower knows this only of itself.
     pub stalled: Vec<String>,
+    /// The same for those that wait for a snapshot or install it.
+    pub in_snapshot: Vec<String>,
     /// How far this member's clock is held back, in ms.
     pub clock_ahead_ms: u64,
     /// The other members' clocks by name, in ms ahead of this one.

@@ -225,6 +225,11 @@ async fn unfit(members: &Members, leadership: &Leadership, needs_leader: bool) -
     if let Some(membership_end) = members.ended_membership() {
         return Some(Unfit::Member(membership_end.text));
     }
+    if leadership.installs_snapshot() {
+        return Some(Unfit::Member(
+            "this member is installing a snapshot; wait until it has caught up".to_owned(),
+        ));
+    }
     if leadership.backlog() >= raft_core::STALL_LIMIT {
         return Some(Unfit::Member("this member is stalled; check its disk".to_owned()));
     }

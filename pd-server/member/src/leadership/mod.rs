@@ -352,6 +352,11 @@ impl Leadership {
         self.raft.backlog()
     }
 
+    /// See [`raft_core::Handle::installs_snapshot`].
+    pub fn installs_snapshot(&self) -> bool {
+        self.raft.installs_snapshot()
+    }
+
     /// The other members that should not lead, because their disk is full or stalled. One that is only as
     /// slow as this leader may lead.
     pub(crate) fn unfit_members(&self) -> Vec<u64> {

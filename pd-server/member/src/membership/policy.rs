@@ -30,14 +30,15 @@ pub(crate) enum NotRemovable {
 
 /// The learners to promote together now. All have caught up, and the number of voters is odd afterwards. A
 /// group with one voter gets two more in one step. A single second voter could stop the group (rule 13) and
-/// would not make it safer.
-pub(crate) fn promotions(status: &GroupStatus) -> Vec<MemberId> {
+/// would not make it safer. A member `in_snapshot` may have the whole log, but could neither serve nor lead.
+pub(crate) fn promotions(status: &GroupStatus, in_snapshot: &[u64]) -> Vec<MemberId> {
     let conf = &status.conf_state;
     if !conf.voters_outgoing.is_empty() {
         return Vec::new();
     }
     let wanted = if conf.voters.len().is_multiple_of(2) { 1 } else { 2 };
     let ready = status.progress.iter().filter(|p| conf.learners.contains(&p.id) && is_caught_up(p, status));
+    let ready = ready.filter(|p| !in_snapshot.contains(&p.id));
     let ready: Vec<MemberId> = ready.map(|p| MemberId(p.id)).take(wanted).collect();
     if ready.len() == wanted { ready } else { Vec::new() }
 }
@@ -160,27 +161,32 @@ mod tests {
     #[test]
     fn voters_stay_odd() {
         let ready = |id| (id, 1_000, 10);
-        assert_eq!(promotions(&status(&[1], &[2], &[ready(2)])), [], "a second voter alone helps nobody");
-        assert_eq!(promotions(&status(&[1], &[2, 3], &[ready(2), ready(3)])), ids(&[2, 3]));
-        assert_eq!(promotions(&status(&[1, 2], &[3], &[ready(2), ready(3)])), ids(&[3]));
-        assert_eq!(promotions(&status(&[1, 2, 3], &[4], &[ready(2), ready(3), ready(4)])), []);
+        assert_eq!(
+            promotions(&status(&[1], &[2], &[ready(2)]), &[]),
+            [],
+            "a second voter alone helps nobody"
+        );
+        assert_eq!(promotions(&status(&[1], &[2, 3], &[ready(2), ready(3)]), &[]), ids(&[2, 3]));
+        assert_eq!(promotions(&status(&[1, 2], &[3], &[ready(2), ready(3)]), &[]), ids(&[3]));
+        assert_eq!(promotions(&status(&[1, 2, 3], &[4], &[ready(2), ready(3), ready(4)]), &[]), []);
         let five = status(&[1, 2, 3], &[4, 5, 6], &[ready(2), ready(3), ready(4), ready(5), ready(6)]);
-        assert_eq!(promotions(&five), ids(&[4, 5]));
+        assert_eq!(promotions(&five, &[]), ids(&[4, 5]));
         let mut joint = status(&[1, 2], &[3], &[ready(2), ready(3)]);
         joint.conf_state.voters_outgoing = vec![1];
-        assert_eq!(promotions(&joint), [], "one change at a time");
+        assert_eq!(promotions(&joint, &[]), [], "one change at a time");
     }
 
     #[test]
     fn only_learners_that_have_caught_up_and_respond_are_promoted() {
-        let with = |third| promotions(&status(&[1], &[2, 3], &[(2, 1_000, 0), third]));
+        let with = |third| promotions(&status(&[1], &[2, 3], &[(2, 1_000, 0), third]), &[]);
         assert_eq!(with((3, 900, 1_000)), ids(&[2, 3]));
         assert_eq!(with((3, 899, 0)), [], "lags");
         assert_eq!(with((3, 1_000, 1_001)), [], "is silent");
         assert_eq!(with((3, 0, 0)), [], "has nothing");
         let mut on_its_way = status(&[1], &[2, 3], &[(2, 1_000, 0), (3, 1_000, 0)]);
+        assert_eq!(promotions(&on_its_way, &[3]), [], "is installing its snapshot");
         on_its_way.progress[1].snapshot = true;
-        assert_eq!(promotions(&on_its_way), []);
+        assert_eq!(promotions(&on_its_way, &[]), []);
     }
 
     #[test]

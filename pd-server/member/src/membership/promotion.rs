@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pd_kv::PD_GROUP;
 use pd_kv::term::Term;
 use proto::eraftpb::ConfChangeType;
 use tokio::time::sleep;
@@ -31,7 +32,8 @@ impl Membership {
             return self.leave_joint(term).await;
         }
         self.end_swap().await?;
-        let promoted = policy::promotions(&self.status());
+        let in_snapshot = self.leadership.raft().members_in_snapshot(PD_GROUP);
+        let promoted = policy::promotions(&self.status(), &in_snapshot);
         if promoted.is_empty() || !self.check_promotion(&promoted).await {
             return Ok(());
         }

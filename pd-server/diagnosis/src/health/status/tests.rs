@@ -284,6 +284,17 @@ fn a_member_that_does_not_apply_its_log_needs_attention() {
 }
 
 #[test]
+fn a_snapshot_is_not_blamed_on_the_disk() {
+    let waiting = MemberState { stuck_ms: Some(20_000), ..other("pd-3") };
+    let (stalled, in_snapshot) = (vec!["pd-2".into()], vec!["pd-2".into(), "pd-3".into()]);
+    let member = MemberPart { others: vec![other("pd-2"), waiting], stalled, in_snapshot, ..leader() };
+    let checks = health_status(Some(&whole()), &member).checks;
+    let said = checks.iter().map(|check| check.summary.as_str()).collect::<Vec<_>>().join("; ");
+    assert!(said.contains("pd-2 is installing a snapshot"), "{said}");
+    assert!(said.contains("pd-3 needs a snapshot, and has been waiting for it for 20 s"), "{said}");
+}
+
+#[test]
 fn a_full_disk_is_reported_with_its_member_and_directory() {
     let needed = disk::Free { bytes: 64 << 20, files: 64 };
     let of = |bytes, files| disk::Full {

@@ -405,6 +405,18 @@ impl Handle {
         groups.get(&group).map(|group| group.in_snapshot.lock().clone()).unwrap_or_default()
     }
 
+    /// Says that the application is loading what it needs to serve as leader. Meanwhile this member leaves
+    /// elections to others for three election timeouts, and its leader names it in [`Handle::loading_members`].
+    pub fn set_loading(&self, is_loading: bool) {
+        self.shared.apply_progress.is_loading.store(is_loading, Ordering::Relaxed);
+    }
+
+    /// The other members of a group that have called [`Handle::set_loading`]. Only a leader knows them.
+    pub fn loading_members(&self, group: u64) -> Vec<u64> {
+        let groups = self.shared.groups.read();
+        groups.get(&group).map(|group| group.loading.lock().clone()).unwrap_or_default()
+    }
+
     /// Whether this member is installing a snapshot, or applying the entries that arrived meanwhile. That
     /// stalls it without any fault of its disk. False while a write to the log hangs.
     pub fn installs_snapshot(&self) -> bool {

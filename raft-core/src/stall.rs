@@ -39,6 +39,8 @@ pub(crate) struct ApplyProgress {
     finished_jobs: AtomicU64,
     stalled: AtomicBool,
     installs: AtomicBool,
+    /// See [`crate::Handle::set_loading`].
+    pub is_loading: AtomicBool,
     backlog_ms: AtomicU32,
 }
 
@@ -184,6 +186,10 @@ impl StallDetector {
             (false, false) | (true, true) => {}
         }
         self.progress.installs.store(installs, Relaxed);
+    }
+
+    pub fn is_loading(&self) -> bool {
+        self.progress.is_loading.load(Relaxed)
     }
 
     /// Whether this member should not become leader.

@@ -422,6 +422,7 @@ pub struct LeaderSessions {
     begun: SessionReceiver,
     /// The same session, published once its cluster is loaded.
     current: SessionReceiver,
+    standby: Arc<RuleStandby>,
 }
 
 type SessionReceiver = watch::Receiver<Option<Arc<LeaderSession>>>;
@@ -433,8 +434,18 @@ impl LeaderSessions {
         let (begun, current) = (sessions.begun.subscribe(), sessions.current.subscribe());
         let standby = Arc::new(RuleStandby::new(&pd.kv));
         tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&standby).follow(Arc::clone(&pd))));
-        tokio::spawn(follow(Arc::clone(&pd), metrics, standby, sessions, stop));
-        Self { pd, begun, current }
+        tokio::spawn(follow(Arc::clone(&pd), metrics, Arc::clone(&standby), sessions, stop));
+        Self { pd, begun, current, standby }
+    }
+
+    /// Resolves unless this member is reading and compiling all rules, as it does after its start.
+    pub async fn rules_loaded(&self) {
+        self.standby.loaded().await;
+    }
+
+    /// Like [`Self::rules_loaded`], but with the rules that this member had once it had caught up with a leader.
+    pub async fn rules_caught_up(&self) {
+        self.standby.caught_up().await;
     }
 
     /// The ID of another cluster for which this leader has received requests while its own cluster was empty.

@@ -39,19 +39,30 @@ impl<T: Records> Mirror<T> {
     /// The records, with all changes that this member has applied.
     pub async fn read(&self, keys: &Keys) -> Result<T, KvError> {
         let mut kept = self.followed.lock().await;
-        let mut known = kept.take().filter(|followed| followed.ranges == T::ranges(keys));
         loop {
-            let read = match known.take() {
-                Some(followed) => followed.catch_up(&self.kv, keys).await,
-                None => {
-                    let keys = keys.clone();
-                    self.kv.off_thread(move |kv| Followed::read_all(kv, &keys)).await
-                }
-            };
-            match read {
-                Err(KvError::Compacted { .. }) => {}
-                read => return Ok(kept.insert(read?).records.clone()),
+            if let Some(records) = self.catch_up(&mut kept, keys).await? {
+                return Ok(records);
             }
+            let keys = keys.clone();
+            match self.kv.off_thread(move |kv| Followed::read_all(kv, &keys)).await {
+                Err(KvError::Compacted { .. }) => {}
+                read => *kept = Some(read?),
+            }
+        }
+    }
+
+    /// Like [`Self::read`], but returns `None` instead of reading all records.
+    pub async fn read_changes(&self, keys: &Keys) -> Result<Option<T>, KvError> {
+        self.catch_up(&mut *self.followed.lock().await, keys).await
+    }
+
+    async fn catch_up(&self, kept: &mut Option<Followed<T>>, keys: &Keys) -> Result<Option<T>, KvError> {
+        let Some(known) = kept.take().filter(|known| known.ranges == T::ranges(keys)) else {
+            return Ok(None);
+        };
+        match known.catch_up(&self.kv, keys).await {
+            Err(KvError::Compacted { .. }) => Ok(None),
+            read => Ok(Some(kept.insert(read?).records.clone())),
         }
     }
 }

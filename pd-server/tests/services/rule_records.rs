@@ -80,3 +80,42 @@ async fn each_new_leader_has_the_rules_of_the_last_one() {
         assert_eq!(lists(&servers[0]).await, before, "round {round}");
     }
 }
+
+#[tokio::test]
+async fn a_restarted_member_is_neither_ready_nor_given_leadership_before_it_has_its_rules() {
+    let mut servers = Server::group(3);
+    servers[0].connect().await;
+    let leading = leader(&servers).await;
+    servers[leading].bootstrap().await;
+    let rule = |n: u32| {
+        json!({"id": format!("t{n}"), "labels": [{"key": "k", "value": "v"}], "rule_type": "key-range",
+            "data": [{"start_key": key(n), "end_key": key(n + 1)}]})
+    };
+    let (change, deadline) = (json!({"sets": (0..8_000).map(rule).collect::<Value>()}), Deadline::start());
+    while let (500.., text) =
+        servers[0].http_json("PATCH", "/pd/api/v1/config/region-label/rules", &change).await
+    {
+        deadline.pause(&text).await;
+    }
+    let last = "/pd/api/v1/config/region-label/rule/t7999";
+    servers[0].wait_for(last, |rule| rule["id"] == "t7999").await;
+
+    let restarted = (leader(&servers).await + 1) % 3;
+    servers[restarted].restart();
+    let (member, deadline) = (&servers[restarted], Deadline::start());
+    member.channel().await;
+    loop {
+        let (status, text) = member.http("GET", "/pd/ping").await;
+        if status == 200 || text.contains("still loading") {
+            break;
+        }
+        deadline.pause(&text).await;
+    }
+    let transfer = format!("/pd/api/v1/leader/transfer/{}", member.name);
+    while let (201.., text) = member.http("POST", &transfer).await {
+        deadline.pause(&text).await;
+    }
+    let (status, text) = member.http("GET", "/pd/api/v2/readyz?exclude=leader").await;
+    assert!(!text.contains("still loading"), "{status}: {text}");
+    member.wait_for(last, |rule| rule["id"] == "t7999").await;
+}

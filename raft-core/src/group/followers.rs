@@ -36,6 +36,7 @@ pub(super) struct Follower {
     /// Index of the snapshot that is made for it or was sent to it, until it has all committed entries.
     pub catches_up_from: Option<u64>,
     pub installs_snapshot: bool,
+    pub is_loading: bool,
 }
 
 impl Followers {
@@ -85,6 +86,10 @@ impl Followers {
         let responding = self.0.iter().filter(|follower| follower.silence(now) < HELD_IN_SILENCE);
         let needs = responding.filter_map(|follower| Some(follower.catches_up_from?.max(follower.matched)));
         needs.filter(|index| *index >= start).min()
+    }
+
+    pub fn loading(&self) -> Vec<u64> {
+        self.0.iter().filter(|follower| follower.is_loading).map(|follower| follower.id).collect()
     }
 
     /// See [`crate::Handle::members_in_snapshot`].
@@ -199,6 +204,7 @@ impl Follower {
             snapshot: SnapshotDelivery::default(),
             catches_up_from: None,
             installs_snapshot: false,
+            is_loading: false,
         }
     }
 

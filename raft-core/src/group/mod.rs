@@ -102,6 +102,7 @@ pub(crate) struct Published {
     pub stalled: Mutex<Vec<u64>>,
     pub stalled_transferees: Mutex<Vec<u64>>,
     pub in_snapshot: Mutex<Vec<u64>>,
+    pub loading: Mutex<Vec<u64>>,
     pub lease: Option<Arc<Lease>>,
     /// When this member last received a message from its leader (CLOCK_BOOTTIME in ns). 0 if never.
     pub leader_message_ns: AtomicU64,
@@ -118,6 +119,7 @@ impl Published {
             stalled: Mutex::default(),
             stalled_transferees: Mutex::default(),
             in_snapshot: Mutex::default(),
+            loading: Mutex::default(),
             lease,
             leader_message_ns: AtomicU64::new(0),
             timing: Mutex::default(),
@@ -316,6 +318,7 @@ impl Group {
         }
         *self.published.in_snapshot.lock() =
             if self.leads() { self.followers.in_snapshot() } else { Vec::new() };
+        *self.published.loading.lock() = if self.leads() { self.followers.loading() } else { Vec::new() };
         *self.published.stalled.lock() = if self.leads() { self.followers.stalled() } else { Vec::new() };
         *self.published.stalled_transferees.lock() =
             if self.leads() { self.stalled_transferees(env) } else { Vec::new() };

@@ -238,6 +238,7 @@ impl Group {
             disk_full: env.space.is_full(),
             only_log_is_slow: stall == Some(Stall::Log),
             installs_snapshot: is_response && self.installs_snapshot(),
+            is_loading: is_response && env.stalls.is_loading(),
             without_majority: asks_vote && self.membership.ignores_voters(),
             ..Envelope::default()
         };

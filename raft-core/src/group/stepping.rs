@@ -194,8 +194,7 @@ impl Group {
 
     /// Records what an accepted message says about its sender.
     pub(super) fn note_received(&mut self, received: &Received, env: &Env) {
-        let Received { from, kind, term, sent_at_ns, echo, promise, disk_full, stall, installs_snapshot } =
-            *received;
+        let Received { from, kind, term, sent_at_ns, echo, promise, disk_full, stall, .. } = *received;
         let is_response = term == self.raw.raft.term
             && matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
         if self.leads()
@@ -205,7 +204,8 @@ impl Group {
             if is_response {
                 follower.responded(echo, env.now);
                 follower.reported(stall, env.now);
-                follower.installs_snapshot = installs_snapshot;
+                follower.installs_snapshot = received.installs_snapshot;
+                follower.is_loading = received.is_loading;
             }
         }
         let raft = &self.raw.raft;
@@ -249,9 +249,10 @@ pub(super) struct Received {
     /// The promise that comes with the echo. Zero if the sender states none.
     promise: Duration,
     disk_full: bool,
-    /// Only responses report these two.
+    /// Only responses report these three.
     stall: Option<Stall>,
     installs_snapshot: bool,
+    is_loading: bool,
 }
 
 impl Received {
@@ -267,6 +268,7 @@ impl Received {
             promise: Duration::from_millis(envelope.promise_ms.into()),
             disk_full: envelope.disk_full,
             installs_snapshot: envelope.installs_snapshot,
+            is_loading: envelope.is_loading,
             stall: (priority == STALLED_PRIORITY).then_some(if envelope.only_log_is_slow {
                 Stall::Log
             } else {

@@ -114,7 +114,8 @@ impl Group {
         if !counts || is_bound && raft.election_elapsed + 1 >= self.config.election_tick {
             return false;
         }
-        if !is_campaign_cheap(raft) || env.stalls.is_stalled() && !is_last_resort(raft) {
+        let lets_others_go_first = env.stalls.is_stalled() || env.stalls.is_loading();
+        if !is_campaign_cheap(raft) || lets_others_go_first && !is_last_resort(raft) {
             return tick_without_campaign(raft);
         }
         self.raw.tick()

@@ -1,5 +1,5 @@
-//! Every member keeps the rules read and compiled. With 100,000 tables and keyspaces that takes seconds,
-//! which lookups would otherwise have to wait for after a failover.
+//! Every member keeps the rules read and compiled. With a million tables, that takes about a minute, which lookups
+//! would otherwise have to wait for after a failover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,8 @@ use pd_member::pd::Pd;
 use pd_records::mirror::Mirror;
 use pd_records::placement_rules::{CompiledRules, StoredRules};
 use pd_records::region_labels::{PresentLabels, StoredLabels};
+use tokio::sync::watch;
+use tokio::time::sleep;
 use tracing::debug;
 
 use super::labels;
@@ -25,6 +27,15 @@ pub(crate) struct RuleStandby {
     /// these are the versions that it gives to the planner.
     pub compiled_rules: ArcSwap<CompiledRules>,
     pub compiled_labels: ArcSwap<PresentLabels>,
+    progress: watch::Sender<Progress>,
+}
+
+#[derive(Clone, Copy)]
+struct Progress {
+    /// All rules are being read and compiled, and not only their changes.
+    is_loading: bool,
+    /// The rules were compiled after this member had caught up with a leader.
+    has_caught_up: bool,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -40,10 +51,30 @@ impl RuleStandby {
             labels: Mirror::new(kv.clone()),
             compiled_rules: ArcSwap::default(),
             compiled_labels: ArcSwap::default(),
+            progress: watch::Sender::new(Progress { is_loading: true, has_caught_up: false }),
         }
     }
 
+    pub async fn loaded(&self) {
+        self.wait_for(|progress| !progress.is_loading).await;
+    }
+
+    pub async fn caught_up(&self) {
+        self.wait_for(|progress| progress.has_caught_up && !progress.is_loading).await;
+    }
+
+    async fn wait_for(&self, is_reached: fn(&Progress) -> bool) {
+        // This cannot fail, because `self` has the sender.
+        let _ = self.progress.subscribe().wait_for(is_reached).await;
+    }
+
+    /// The records for a new leader term. It waits for a load in progress instead of starting a second one.
     pub async fn read(&self, keys: &Keys) -> Result<RuleRecords, KvError> {
+        self.loaded().await;
+        self.read_records(keys).await
+    }
+
+    async fn read_records(&self, keys: &Keys) -> Result<RuleRecords, KvError> {
         let (rules, labels) = tokio::try_join!(self.rules.read(keys), self.labels.read(keys))?;
         Ok(RuleRecords { rules, labels })
     }
@@ -52,25 +83,54 @@ impl RuleStandby {
     pub async fn follow(self: Arc<Self>, pd: Arc<Pd>) {
         let mut tried = RuleRecords::default();
         loop {
-            tokio::time::sleep(LOOK).await;
-            let Some(cluster_id) = pd.kv.cluster_id() else { continue };
-            match self.read(&Keys::new(cluster_id)).await {
-                Ok(read) => compute_in_place(|| {
-                    // A leader compiles each change before it writes it.
-                    if !pd.leadership.state().leading && read != tried {
-                        self.compile(&pd, &read);
-                    }
-                    tried = read;
-                }),
-                Err(error) => debug!(%error, "the rules cannot be read in advance"),
+            let has_caught_up = pd.caught_up.initialized();
+            if let Some(cluster_id) = pd.kv.cluster_id()
+                && let Err(error) = self.update(&pd, &Keys::new(cluster_id), &mut tried).await
+            {
+                debug!(%error, "the rules cannot be read in advance");
+            }
+            self.progress.send_replace(Progress { is_loading: false, has_caught_up });
+            pd.leadership.set_loading(false);
+
+            tokio::select! {
+                () = sleep(LOOK) => {}
+                _ = pd.caught_up.wait(), if !has_caught_up => {}
             }
         }
+    }
+
+    /// `tried` has the records of the previous call.
+    async fn update(&self, pd: &Pd, keys: &Keys, tried: &mut RuleRecords) -> Result<(), KvError> {
+        let (rules, labels) =
+            tokio::try_join!(self.rules.read_changes(keys), self.labels.read_changes(keys))?;
+        // A leader compiles each change itself.
+        let compiles = self.progress.borrow().is_loading || !pd.leadership.is_leading();
+        let read = match rules.zip(labels) {
+            Some((rules, labels)) => RuleRecords { rules, labels },
+            None if compiles => {
+                self.progress.send_modify(|progress| progress.is_loading = true);
+                pd.leadership.set_loading(true);
+                // What was compiled shares nothing with records that are read again, so it would stay beside them.
+                let (rules, labels) = (&self.compiled_rules, &self.compiled_labels);
+                let old = (std::mem::take(tried), rules.swap(Arc::default()), labels.swap(Arc::default()));
+                compute_in_place(|| drop(old));
+                self.read_records(keys).await?
+            }
+            None => self.read_records(keys).await?,
+        };
+        compute_in_place(|| {
+            if compiles && read != *tried {
+                self.compile(pd, &read);
+            }
+            *tried = read;
+        });
+        Ok(())
     }
 
     /// Keeps the earlier version if the rules contradict each other, as they can in the middle of a large
     /// change.
     fn compile(&self, pd: &Pd, RuleRecords { rules, labels }: &RuleRecords) {
-        if let Ok(compiled) = self.compiled_rules.load().updated(rules.set()) {
+        if let Ok(compiled) = self.compiled_rules.load_full().updated(rules.set()) {
             self.compiled_rules.store(Arc::new(compiled));
         }
         let (key_mode, now_ms) = (labels::key_mode(&pd.replicated_config), labels::now_ms(&pd.clock));

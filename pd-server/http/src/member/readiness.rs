@@ -26,6 +26,7 @@ use crate::v2::annotation;
 const LEADER_CHECK: [&str; 3] = ["leader", "etcd-linearizable-read", "linearizable_read"];
 /// Kubernetes waits 1 s for a probe by default.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
+const LOADING_RULES: &str = "this member is still loading its placement rules and label rules";
 const ALIVE: &str = "[+]process ok\n";
 
 /// The API of a member that has not joined its group yet. It is alive, but not ready, and says what it waits
@@ -95,17 +96,19 @@ fn pong(member: HeaderValue) -> Response<Body> {
 
 /// tiup restarts the next member once this succeeds, because tikv/pd serves no HTTP before it has found its
 /// quorum.
-async fn started(State(pd): State<Arc<Pd>>) -> HttpResult {
-    check_started(&pd).await?;
+async fn started(State(pd): State<Arc<Pd>>, State(sessions): State<LeaderSessions>) -> HttpResult {
+    check_started(&pd, &sessions).await?;
     Ok(json::empty())
 }
 
-async fn check_started(pd: &Pd) -> Result<(), Response<Body>> {
+async fn check_started(pd: &Pd, sessions: &LeaderSessions) -> Result<(), Response<Body>> {
     if let Some(membership_end) = pd.members.ended_membership() {
         return Err(not_ready(&membership_end.text));
     }
-    let reason = "this member has not caught up with a leader since it started; check that the members reach each other's peer URLs";
-    timeout(CATCH_UP_WAIT, pd.caught_up.wait()).await.map(drop).map_err(|_| not_ready(reason))
+    let has_caught_up = || pd.caught_up.initialized();
+    let behind = "this member has not caught up with a leader since it started; check that the members reach each other's peer URLs";
+    let loaded = timeout(CATCH_UP_WAIT, sessions.rules_caught_up()).await;
+    loaded.map_err(|_| not_ready(if has_caught_up() { LOADING_RULES } else { behind }))
 }
 
 #[derive(Serialize)]
@@ -114,7 +117,7 @@ struct Ready {
     is_bootstrapped: bool,
 }
 
-/// Whether this member has caught up with a leader since it started, and has read its Regions from disk.
+/// Whether this member has caught up with a leader since it started, and has loaded its rules and Regions.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/ready",
@@ -123,7 +126,7 @@ struct Ready {
     responses(
         (status = 200, description = "A rolling restart can go on"),
         (status = 500, description = "This member is still reading its Regions"),
-        (status = 503, description = "This member has left its group, or has not caught up with it yet"),
+        (status = 503, description = "This member has left its group, has not caught up with it yet, or is still loading its rules"),
     )
 )]
 async fn ready(
@@ -131,7 +134,7 @@ async fn ready(
     State(sessions): State<LeaderSessions>,
     query: Query,
 ) -> HttpResult {
-    check_started(&pd).await?;
+    check_started(&pd, &sessions).await?;
     let region_loaded = !pd.regions.is_reading();
     let status = if region_loaded { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
     if query.has("verbose") {
@@ -155,7 +158,7 @@ async fn alive(query: Query) -> Response<Body> {
     passed(&query, ALIVE)
 }
 
-/// This member knows a leader that can serve, and keeps up with applying its log.
+/// This member knows a leader that can serve, keeps up with applying its log, and has loaded its rules.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/readyz",
@@ -166,17 +169,19 @@ async fn alive(query: Query) -> Response<Body> {
     ),
     responses(
         (status = 200, description = "The member is ready", body = String, content_type = "text/plain"),
-        (status = 503, description = "There is no leader, or this member is stalled or not in its group", body = String, content_type = "text/plain"),
+        (status = 503, description = "There is no leader, or this member is stalled, is loading its rules or is not in its group", body = String, content_type = "text/plain"),
     )
 )]
 async fn has_leader(
     State(members): State<Members>,
     State(leadership): State<Leadership>,
+    State(sessions): State<LeaderSessions>,
     query: Query,
 ) -> Response<Body> {
     let needs_leader =
         !query.all("exclude").any(|name| LEADER_CHECK.iter().any(|check| check.as_bytes() == name));
     match unfit(&members, &leadership, needs_leader).await {
+        None if timeout(CATCH_UP_WAIT, sessions.rules_loaded()).await.is_err() => not_ready(LOADING_RULES),
         None if needs_leader => passed(&query, "[+]leader ok\n[+]member ok\n"),
         None => passed(&query, "[+]member ok\n"),
         Some(Unfit::Member(text)) => not_ready(&text),

@@ -90,9 +90,10 @@ impl Availability {
             ..Candidate::default()
         };
 
+        let loading = self.leadership.loading_members();
         let others = status.progress.iter().filter(|other| other.id != status.id).map(|other| Candidate {
             is_heard: other.heard_ms <= CONTACT_GAP_MS_MAX,
-            is_ready: policy::is_fit_to_lead(other, &status, &unfit),
+            is_ready: policy::is_fit_to_lead(other, &status, &unfit) && !loading.contains(&other.id),
             round_trip: round_trips.get(&MemberId(other.id)).copied(),
             ..candidate(other.id)
         });

@@ -318,6 +318,9 @@ impl Leadership {
                 match next {
                     TransferStep::Taken(transferee) => return Ok(transferee),
                     TransferStep::Wait => {}
+                    TransferStep::Ask if to.is_some_and(|to| self.loading_members().contains(&to.0)) => {
+                        last = format!("member {} is still loading its rules", to.map_or(0, |to| to.0));
+                    }
                     TransferStep::Ask => {
                         let transferee = to.map(|to| to.0).or_else(|| self.transferee());
                         let transferee = transferee.ok_or(TransferError::NoTransferee)?;
@@ -347,6 +350,11 @@ impl Leadership {
         Ok(transferee)
     }
 
+    /// While this member loads its rules, the group chooses another leader if it can.
+    pub fn set_loading(&self, is_loading: bool) {
+        self.raft.set_loading(is_loading);
+    }
+
     /// How long the oldest change has been waiting for this member's disk (rule 2).
     pub fn backlog(&self) -> Duration {
         self.raft.backlog()
@@ -363,15 +371,21 @@ impl Leadership {
         [self.members.directory().full_disks(), self.raft.stalled_transferees(PD_GROUP)].concat()
     }
 
+    /// The other members that would serve no lookups as leader before they have loaded their rules.
+    pub(crate) fn loading_members(&self) -> Vec<u64> {
+        self.raft.loading_members(PD_GROUP)
+    }
+
     /// The member to which leadership is transferred. A member that clients cannot reach is chosen only if
     /// there is no other.
     fn transferee(&self) -> Option<u64> {
         let status = self.status.borrow().clone();
         let full_disks = self.members.directory().full_disks();
         let stalled = self.raft.stalled_members(PD_GROUP);
-        transferee(&self.members.reached(status.clone()), &full_disks, &stalled)
+        let loading = self.loading_members();
+        transferee(&self.members.reached(status.clone()), &full_disks, &stalled, &loading)
             .filter(|id| !stalled.contains(id))
-            .or_else(|| transferee(&status, &full_disks, &stalled))
+            .or_else(|| transferee(&status, &full_disks, &stalled, &loading))
     }
 
     fn in_names(&self, error: TransferError) -> TransferError {
@@ -450,9 +464,9 @@ fn next_step(status: &GroupStatus, to: Option<MemberId>, tried: bool) -> Result<
 }
 
 /// Chooses the member to which leadership is transferred. The criteria are, in this order: its state machine
-/// is not stalled, its disk is not full, it is not listening after a start, it has the most entries, and its
-/// last message is the latest.
-fn transferee(status: &GroupStatus, full_disks: &[u64], stalled: &[u64]) -> Option<u64> {
+/// is not stalled, its disk is not full, it has loaded its rules, it is not listening after a start, it has the most
+/// entries, and its last message is the latest.
+fn transferee(status: &GroupStatus, full_disks: &[u64], stalled: &[u64], loading: &[u64]) -> Option<u64> {
     if status.role != Role::Leader {
         return None;
     }
@@ -465,6 +479,7 @@ fn transferee(status: &GroupStatus, full_disks: &[u64], stalled: &[u64]) -> Opti
             (
                 !stalled.contains(&other.id),
                 !full_disks.contains(&other.id),
+                !loading.contains(&other.id),
                 !other.listens,
                 other.matched,
                 Reverse(other.heard_ms),
@@ -484,14 +499,23 @@ mod tests {
     #[test]
     fn the_transferee_can_lead_has_the_most_entries_and_responded_last() {
         let of = |id, matched, heard_ms| Progress { id, matched, heard_ms, ..Progress::default() };
-        let among = |progress: Vec<Progress>, full_disks: &[u64], stalled: &[u64]| {
+        let with_loading = |progress: Vec<Progress>, full_disks: &[u64], stalled: &[u64], loading: &[u64]| {
             let conf_state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
             transferee(
                 &GroupStatus { id: 1, role: Role::Leader, conf_state, progress, ..GroupStatus::default() },
                 full_disks,
                 stalled,
+                loading,
             )
         };
+        let among =
+            |progress, full_disks: &[u64], stalled: &[u64]| with_loading(progress, full_disks, stalled, &[]);
+        assert_eq!(with_loading(vec![of(2, 9, 0), of(3, 8, 50)], &[], &[], &[2]), Some(3));
+        assert_eq!(
+            with_loading(vec![of(2, 9, 0)], &[], &[], &[2]),
+            Some(2),
+            "a stopping leader has no other"
+        );
         let transferee = |progress| among(progress, &[], &[]);
         assert_eq!(transferee(vec![of(2, 9, 10), of(3, 8, 0)]), Some(2));
         assert_eq!(transferee(vec![of(2, 9, 10), of(3, 9, 0)]), Some(3));

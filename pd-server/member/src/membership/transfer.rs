@@ -51,7 +51,7 @@ impl Membership {
             let status = self.members.reached(self.status());
             let mut learners = policy::learners_for_transfer(&status, to).peekable();
             learners.peek()?;
-            let unfit = self.leadership.unfit_members();
+            let unfit = [self.leadership.unfit_members(), self.leadership.loading_members()].concat();
             let fit = learners.find(|learner| policy::is_fit_to_lead(learner, &status, &unfit));
             if fit.is_some() || Instant::now() >= deadline {
                 return fit.map(|learner| MemberId(learner.id));

@@ -119,3 +119,16 @@ fn a_stalled_follower_forgets_a_silent_leader_and_campaigns_only_as_a_last_resor
     (0..2 * election_tick).for_each(|_| rig.tick());
     assert_eq!(rig.group.role(), Role::PreCandidate);
 }
+
+#[test]
+fn a_loading_follower_campaigns_only_as_a_last_resort() {
+    let config = GroupConfig::pd(1);
+    let election_tick = config.election_tick;
+    let mut rig = Rig::busy_follower(&[1, 2, 3], config);
+    rig.env.stalls.progress.is_loading.store(true, std::sync::atomic::Ordering::Relaxed);
+    rig.receive(MessageType::MsgHeartbeat, 2, 5, Message::default());
+    (1..4 * election_tick).for_each(|_| rig.tick());
+    assert_eq!(rig.group.role(), Role::Follower);
+    (0..2 * election_tick).for_each(|_| rig.tick());
+    assert_eq!(rig.group.role(), Role::PreCandidate);
+}

@@ -1,7 +1,8 @@
-//! The layout of the state machine in its map, which has three kinds of keys.
+//! The layout of the state machine in its map, which has four kinds of keys.
 //!
 //! ```text
 //! m <name>                       -> data without versions: the mark, the revision, the start of the history
+//! m/derived/ <name>              -> what a start could otherwise learn only by reading all versions
 //! d <key, escaped> <rev> <sub>   -> one version of a key: counters and value, or a deletion
 //! r <rev> <sub>                  -> the key that this write changed: the history in order, for watches and compaction
 //! ```
@@ -11,6 +12,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use raft_core::Mark;
 
 use super::model::{KeyValue, Revision};
 
@@ -19,6 +21,15 @@ pub(super) const MARK: &[u8] = b"m/mark";
 pub(super) const REVISION: &[u8] = b"m/revision";
 /// The first revision that is still readable, as 8 bytes big-endian.
 pub(super) const COMPACTED: &[u8] = b"m/compacted";
+
+/// The prefix of the following keys. They count only if [`MarkRecord::has_derived`] says so.
+pub(super) const DERIVED: &[u8] = b"m/derived/";
+/// The bytes in use, as a [`UsageRecord`].
+pub(super) const USAGE: &[u8] = b"m/derived/usage";
+/// Followed by a prefix of keys: the bytes that these use, as 8 bytes big-endian.
+pub(super) const PREFIX_USAGE: &[u8] = b"m/derived/prefix/";
+/// Followed by a key that is attached to a lease: that lease, as 8 bytes big-endian.
+pub(super) const LEASE_OF: &[u8] = b"m/derived/lease/";
 
 const DATA: u8 = b'd';
 const HISTORY: u8 = b'r';
@@ -64,6 +75,29 @@ pub(super) struct MarkRecord {
     pub term: u64,
     #[prost(message, optional, tag = "3")]
     pub conf_state: Option<proto::eraftpb::ConfState>,
+    /// The keys below [`DERIVED`] are up to date. Versions up to 1.1 do not maintain them, and drop this field
+    /// with their first write.
+    #[prost(bool, tag = "4")]
+    pub has_derived: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct UsageRecord {
+    #[prost(uint64, tag = "1")]
+    pub total: u64,
+    #[prost(uint64, tag = "2")]
+    pub of_server_ids: u64,
+}
+
+impl MarkRecord {
+    pub(super) fn of(mark: &Mark) -> Self {
+        Self {
+            index: mark.index,
+            term: mark.term,
+            conf_state: Some(mark.conf_state.clone()),
+            has_derived: true,
+        }
+    }
 }
 
 impl KeyVersion {

@@ -361,11 +361,7 @@ impl Machine {
     }
 
     fn insert_mark(&mut self, batch: &mut Batch) {
-        let record = MarkRecord {
-            index: self.mark.index,
-            term: self.mark.term,
-            conf_state: Some(self.mark.conf_state.clone()),
-        };
+        let record = MarkRecord::of(&self.mark);
         batch.put(layout::MARK, record.encode_to_vec().into());
         self.mark_pending = false;
     }

@@ -65,6 +65,9 @@ fn check_derived(view: &StateView, former: Option<&StateView>) {
         let attached: Vec<_> = all.iter().filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect();
         assert_eq!(view.attached(lease), attached, "of lease {lease}");
     }
+    let mut saved = Vec::new();
+    view.visit_attached(b"", |key| saved.push(Bytes::copy_from_slice(key))).unwrap();
+    assert!(saved.iter().eq(all.iter().filter(|kv| kv.lease != 0).map(|kv| &kv.key)), "{saved:?}");
     if let Some(former) = former {
         assert_eq!(view.hash(None), former.hash(None));
     }
@@ -77,6 +80,7 @@ fn image(machine: &Machine, view: &StateView) -> Image {
         counted.add(&key, value.len());
     }
     assert_eq!(machine.tables.usage.total(), counted.total());
+    assert_eq!(view.largest_prefix(), counted.largest_prefix());
 
     let (compacted, newest) = (view.compacted(), view.revision());
     let all = KeyRange { start: Bytes::new(), end: None };
@@ -351,7 +355,79 @@ proptest! {
         let changed = apply(&mut crashed, index + 1, StateAction::Txn(Txn::of(vec![Op::put("a", "new")])));
         assert!(matches!(changed, CommandResult::Txn(_)));
         assert_ne!(crashed_view.hash(None), view.hash(None));
+
+        // A restart continues from the derived data that writes, compaction and the snapshot have saved.
+        for (name, open) in [("a", (machine, view)), ("b", (other, other_view))] {
+            drop(open);
+            let (machine, view) = Machine::open(dir.path().join(name), &Arc::default()).unwrap();
+            assert_eq!(image(&machine, &view), seen);
+            check_derived(&view, None);
+        }
     }
+}
+
+fn put_with_lease(machine: &mut Machine, index: u64, key: &'static str, lease: u64) {
+    let put = Op::Put { key: key.into(), value: "v".into(), lease, prev_kv: false };
+    apply(machine, index, StateAction::Txn(Txn::of(vec![put])));
+}
+
+#[test]
+fn a_restart_reads_no_versions() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+    put_with_lease(&mut machine, 1, "/a/1", 1);
+    put_with_lease(&mut machine, 2, "/a/1", 2);
+    let derived =
+        |view: &StateView| (view.quota().used, view.largest_prefix(), view.attached(1), view.attached(2));
+    let before = derived(&view);
+    // Whoever reads this version fails.
+    let mut batch = Batch::default();
+    batch.put(layout::data_key(b"/a/1", Position { revision: Revision(2), sub: 0 }), vec![0xff].into());
+    machine.tables.write(batch).unwrap();
+    drop((machine, view));
+    let (_machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+    assert_eq!(derived(&view), before);
+    assert!(view.get(b"/a/1").is_err());
+}
+
+#[test]
+fn derived_data_is_renewed_after_a_rollback() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+    put_with_lease(&mut machine, 1, "/a/1", 1);
+    // Version 1.1 deletes that key, and attaches another.
+    let mut batch = Batch::default();
+    let attached = KeyVersion { create_revision: 2, version: 1, lease: 2, value: vec![0; 999].into() };
+    for (sub, key, version) in [(0, "/a/1", KeyVersion::default()), (1, "/b/1", attached)] {
+        let at = Position { revision: Revision(2), sub };
+        batch.put(layout::data_key(key.as_bytes(), at), version.encoded().into());
+        batch.put(layout::history_key(at), key.into());
+    }
+    batch.put(layout::REVISION, keys::encode_be(2));
+    batch.put(layout::MARK, MarkRecord { index: 2, term: 1, ..MarkRecord::default() }.encode_to_vec().into());
+    machine.tables.write(batch).unwrap();
+    drop((machine, view));
+
+    // The second start finds what the first one has saved.
+    for index in [3, 4] {
+        let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+        image(&machine, &view);
+        check_derived(&view, None);
+        assert_eq!(view.attached(2), ["/b/1"]);
+        put(&mut machine, index, "/c/1", "v");
+    }
+}
+
+#[test]
+fn a_copy_has_the_history_of_the_latest_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut machine, _) = Machine::open(dir.path().join("a"), &Arc::default()).unwrap();
+    put(&mut machine, 1, "a", "1");
+    machine.flush().unwrap();
+    put(&mut machine, 2, "b", "2");
+    let copy = machine.tables.copy_to(&dir.path().join("copy"), &Arc::default()).unwrap();
+    let keys: Vec<_> = copy.history(Revision(0)).unwrap().map(|write| write.unwrap().1).collect();
+    assert_eq!((keys, copy.usage.total()), (vec!["a".into(), "b".into()], machine.tables.usage.total()));
 }
 
 #[test]

@@ -123,7 +123,7 @@ pub(super) fn install(
         read += 1;
     }
     put_history(&tables, &mut batch, &mut history)?;
-    let record = MarkRecord { index: mark.index, term: mark.term, conf_state: Some(mark.conf_state.clone()) };
+    let record = MarkRecord::of(mark);
     batch.put(layout::REVISION, header.revision.to_be_bytes().to_vec().into());
     batch.put(layout::COMPACTED, header.compacted.to_be_bytes().to_vec().into());
     batch.put(layout::MARK, record.encode_to_vec().into());

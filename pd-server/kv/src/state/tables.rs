@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use disk::{Batch, Check, Entry, Map, Space, View};
+use disk::{Batch, Check, Entries, Entry, Map, Space, View};
 use prost::Message;
 use raft_core::Mark;
 
@@ -19,7 +19,7 @@ use super::layout::{self, KeyVersion, MarkRecord, Position, Presence};
 use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 use super::usage::{FILE_FACTOR, Usage};
 
-/// Memory for cached pages of the map. It is several times as large as the whole state of PD.
+/// Memory for cached pages of the map. It is several times as large as the whole state of most clusters.
 const CACHE_BYTES: usize = 128 << 20;
 /// A defragmentation that gains less is not worth holding up the entries.
 const GAIN_MIN: u64 = 8 << 20;
@@ -78,38 +78,59 @@ impl Tables {
     }
 
     fn of_map(map: Map) -> io::Result<Self> {
-        let number = |name: &[u8]| -> io::Result<u64> {
-            let Some(value) = map.get(name)? else { return Ok(0) };
-            crate::keys::decode_be(&value).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
-        };
+        let view = map.view()?;
+        let number = |name: &[u8]| view.get(name)?.map_or(Ok(0), |value| decode_number(&value));
         let (revision, compacted) = (number(layout::REVISION)?, number(layout::COMPACTED)?);
+        let has_derived = mark_record(&view)?.has_derived;
+        let (attachments, usage) = match has_derived {
+            true => (Attachments::load(&view)?, Usage::load(&view)?),
+            false => Default::default(),
+        };
         let tables = Self {
             map,
             revision: revision.into(),
             compacted: compacted.into(),
             bound_term: 0.into(),
-            attachments: Attachments::default(),
+            attachments,
             cache: Cache::new(Revision(revision)),
-            usage: Usage::default(),
+            usage,
         };
-        tables.take_stock().map_err(io::Error::other)?;
+        if !has_derived {
+            tables.take_stock().map_err(io::Error::other)?;
+        }
         Ok(tables)
     }
 
-    /// Counts the bytes in use, and reads which keys are attached to leases. Call it once the newest revision
-    /// is published. From then on, each write updates both.
+    /// Reads all versions to count their bytes and to find the keys that are attached to leases, and saves
+    /// both. Call it once the newest revision is published. From then on, each write updates them.
     pub(super) fn take_stock(&self) -> Result<(), KvError> {
-        for version in self.all_versions()? {
-            let (key, _, value) = version?;
-            self.usage.add(&key, value.len());
+        let (view, revision) = (self.map.view()?, self.revision());
+        let mut outdated = Batch::default();
+        for entry in entries_below(&view, layout::DERIVED)? {
+            outdated.delete(entry?.key());
         }
+        let mut newest = (Bytes::new(), 0);
+        for entry in view.range(&layout::all_data_start(), &layout::all_data_end())? {
+            let entry = entry?;
+            let (key, at) = parse_key(&entry)?;
+            // Format 1 of the state could keep a half-written entry, which will be applied again.
+            if at.revision > revision {
+                continue;
+            }
+            self.usage.add(&key, entry.value().len());
+            if key != newest.0 {
+                self.attachments.change(&newest.0, 0, newest.1);
+            }
+            newest = (key, Presence::decode(entry.value()).map_err(|_| broken("a value"))?.lease);
+        }
+        self.attachments.change(&newest.0, 0, newest.1);
+        Ok(self.write(outdated)?)
+    }
 
-        let all = KeyRange { start: Bytes::new(), end: None };
-        self.visit(&all, self.revision(), |found| {
-            let presence = Presence::decode(found.0.value()).map_err(|_| broken("a value"))?;
-            self.attachments.change(&parse_key(&found.0)?.0, 0, presence.lease);
-            Ok(ControlFlow::Continue(()))
-        })
+    /// Calls `visit` with each key that has this prefix and is attached to a lease, in order.
+    pub(super) fn visit_attached(&self, prefix: &[u8], mut visit: impl FnMut(&[u8])) -> io::Result<()> {
+        let mut entries = entries_below(&self.map.view()?, &[layout::LEASE_OF, prefix].concat())?;
+        entries.try_for_each(|entry| entry.map(|entry| visit(&entry.key()[layout::LEASE_OF.len()..])))
     }
 
     pub(super) fn revision(&self) -> Revision {
@@ -137,13 +158,15 @@ impl Tables {
     }
 
     pub(super) fn mark(&self) -> io::Result<Mark> {
-        let Some(bytes) = self.map.get(layout::MARK)? else { return Ok(Mark::default()) };
-        let record = MarkRecord::decode(bytes)?;
+        let record = mark_record(&self.map.view()?)?;
         Ok(Mark { index: record.index, term: record.term, conf_state: record.conf_state.unwrap_or_default() })
     }
 
-    /// Writes a batch atomically. It is durable only after [`Self::sync`].
-    pub(super) fn write(&self, batch: Batch) -> io::Result<()> {
+    /// Writes a batch atomically, together with the changes that the caller has made to the usage and the
+    /// attachments for it. It is durable only after [`Self::sync`].
+    pub(super) fn write(&self, mut batch: Batch) -> io::Result<()> {
+        self.usage.save(&mut batch);
+        self.attachments.save(&mut batch);
         self.map.write(batch)
     }
 
@@ -352,6 +375,19 @@ impl Tables {
         let range = self.map.view()?.range(&layout::data_key(key, from), &layout::data_key(key, before))?;
         Ok(range.map(|entry| entry.map(|entry| (entry.key().to_vec(), entry.value().len()))))
     }
+}
+
+fn mark_record(view: &View) -> io::Result<MarkRecord> {
+    Ok(MarkRecord::decode(view.get(layout::MARK)?.unwrap_or_default())?)
+}
+
+/// The entries of the map whose keys begin with `prefix`, which is one of the layout.
+pub(super) fn entries_below(view: &View, prefix: &[u8]) -> io::Result<Entries> {
+    view.range(prefix, &KeyRange::prefix(prefix.to_vec()).end.unwrap_or_default())
+}
+
+pub(super) fn decode_number(value: &[u8]) -> io::Result<u64> {
+    crate::keys::decode_be(value).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// A key as of a revision, or `None` if it was absent.

@@ -1,11 +1,16 @@
 //! Counts the bytes of all stored versions for the quota. The size of the file would not do, because it
 //! includes free pages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 
+use disk::{Batch, View};
 use parking_lot::Mutex;
+use prost::Message;
 
-use crate::keys::is_tidb_server_id;
+use super::layout::{self, UsageRecord};
+use super::tables::{decode_number, entries_below};
+use crate::keys::{encode_be, is_tidb_server_id};
 
 /// What a version takes besides its key and value: two positions, checksums and the map's own index.
 const VERSION_BYTES: usize = 64;
@@ -54,22 +59,66 @@ struct UsedBytes {
     total: u64,
     of_server_ids: u64,
     by_prefix: BTreeMap<Vec<u8>, u64>,
+    /// Whether anything has changed since [`Usage::save`], and for which prefixes.
+    is_unsaved: bool,
+    unsaved_prefixes: BTreeSet<Vec<u8>>,
+}
+
+impl UsedBytes {
+    /// A prefix without bytes is forgotten.
+    fn change_prefix(&mut self, prefix: &[u8], change: impl FnOnce(u64) -> u64) {
+        let has_room = self.by_prefix.len() < PREFIXES_MAX;
+        let known = self.by_prefix.get_mut(prefix);
+        match (change(known.as_deref().copied().unwrap_or(0)), known) {
+            (0, Some(_)) => drop(self.by_prefix.remove(prefix)),
+            (bytes, Some(known)) => *known = bytes,
+            (bytes @ 1.., None) if has_room => drop(self.by_prefix.insert(prefix.to_vec(), bytes)),
+            (_, None) => return,
+        }
+        if !self.unsaved_prefixes.contains(prefix) {
+            self.unsaved_prefixes.insert(prefix.to_vec());
+        }
+    }
 }
 
 impl Usage {
+    /// Reads what [`Self::save`] has written.
+    pub fn load(view: &View) -> io::Result<Self> {
+        let UsageRecord { total, of_server_ids } =
+            Message::decode(view.get(layout::USAGE)?.unwrap_or_default())?;
+        let mut used = UsedBytes { total, of_server_ids, ..UsedBytes::default() };
+        for entry in entries_below(view, layout::PREFIX_USAGE)? {
+            let entry = entry?;
+            let prefix = entry.key()[layout::PREFIX_USAGE.len()..].to_vec();
+            used.by_prefix.insert(prefix, decode_number(entry.value())?);
+        }
+        Ok(Self(Mutex::new(used)))
+    }
+
+    /// Adds the changes since the last call to a batch.
+    pub fn save(&self, batch: &mut Batch) {
+        let mut used = self.0.lock();
+        if std::mem::take(&mut used.is_unsaved) {
+            let record = UsageRecord { total: used.total, of_server_ids: used.of_server_ids };
+            batch.put(layout::USAGE, record.encode_to_vec().into());
+        }
+        for prefix in std::mem::take(&mut used.unsaved_prefixes) {
+            let key = [layout::PREFIX_USAGE, &prefix].concat();
+            match used.by_prefix.get(&prefix) {
+                Some(bytes) => batch.put(key, encode_be(*bytes)),
+                None => batch.delete(key),
+            }
+        }
+    }
+
     pub fn add(&self, key: &[u8], value_bytes: usize) {
         let (mut used, bytes) = (self.0.lock(), bytes_of(key, value_bytes));
         used.total += bytes;
         if is_tidb_server_id(key) {
             used.of_server_ids += bytes;
         }
-        for prefix in prefixes(key) {
-            if let Some(known) = used.by_prefix.get_mut(prefix) {
-                *known += bytes;
-            } else if used.by_prefix.len() < PREFIXES_MAX {
-                used.by_prefix.insert(prefix.to_vec(), bytes);
-            }
-        }
+        used.is_unsaved = true;
+        prefixes(key).for_each(|prefix| used.change_prefix(prefix, |known| known + bytes));
     }
 
     pub fn remove(&self, key: &[u8], value_bytes: usize) {
@@ -78,12 +127,8 @@ impl Usage {
         if is_tidb_server_id(key) {
             used.of_server_ids = used.of_server_ids.saturating_sub(bytes);
         }
-        for prefix in prefixes(key) {
-            match used.by_prefix.get_mut(prefix) {
-                Some(known) if *known > bytes => *known -= bytes,
-                Some(_) | None => drop(used.by_prefix.remove(prefix)),
-            }
-        }
+        used.is_unsaved = true;
+        prefixes(key).for_each(|prefix| used.change_prefix(prefix, |known| known.saturating_sub(bytes)));
     }
 
     pub fn total(&self) -> u64 {

@@ -1,28 +1,44 @@
-//! Builds `prometheus` metric families from values that are read at scrape time.
+//! Writes values that are read at scrape time in the text format of Prometheus. A scrape can have 100,000
+//! samples, so each becomes text immediately, without an allocation of its own.
 
-use std::collections::HashMap;
+use std::fmt::Write;
 
-use prometheus::TextEncoder;
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
+use prometheus::{Registry, TextEncoder};
 use raft_core::Tally;
 
 /// Metric families: each has a name, a help text and its samples.
 #[derive(Debug, Default)]
-pub struct Families(pub(super) Vec<MetricFamily>);
+pub struct Families(Vec<FamilyText>);
+
+#[derive(Debug)]
+struct FamilyText {
+    name: String,
+    text: String,
+    has_samples: bool,
+}
 
 impl Families {
+    /// Reads the counters of a registry, which leaves out families without samples.
+    pub(super) fn of(registry: &Registry) -> Self {
+        let families = registry.gather().into_iter().map(|family| FamilyText {
+            name: family.name().to_owned(),
+            text: TextEncoder.encode_to_string(&[family]).expect("each family has a name and samples"),
+            has_samples: true,
+        });
+        Self(families.collect())
+    }
+
     /// Begins a family of gauges, or continues the one with this name.
     pub fn gauges(&mut self, name: &str, help: &str) -> Family<'_> {
-        self.family(name, help, MetricType::GAUGE)
+        self.family(name, help, "gauge")
     }
 
     pub fn counters(&mut self, name: &str, help: &str) -> Family<'_> {
-        self.family(name, help, MetricType::COUNTER)
+        self.family(name, help, "counter")
     }
 
     pub fn histograms(&mut self, name: &str, help: &str) -> Family<'_> {
-        self.family(name, help, MetricType::HISTOGRAM)
+        self.family(name, help, "histogram")
     }
 
     /// Adds families with other names.
@@ -45,93 +61,67 @@ impl Families {
         self.histograms(name, help).tally(&[], tally, unit);
     }
 
-    /// The text format. The encoder rejects a family without samples, so those are left out.
+    /// The text format. Families without samples are left out.
     pub fn into_text(mut self) -> String {
-        self.0.retain(|family| !family.get_metric().is_empty());
-        TextEncoder.encode_to_string(&self.0).expect("each family has a name and samples")
+        self.0.retain(|family| family.has_samples);
+        let mut text = String::with_capacity(self.0.iter().map(|family| family.text.len()).sum());
+        text.extend(self.0.into_iter().map(|family| family.text));
+        text
     }
 
-    fn family(&mut self, name: &str, help: &str, kind: MetricType) -> Family<'_> {
-        let at = self.0.iter().position(|family| family.name() == name).unwrap_or_else(|| {
-            let mut family = MetricFamily::default();
-            family.set_name(name.to_owned());
-            family.set_help(help.to_owned());
-            family.set_field_type(kind);
-            self.0.push(family);
+    fn family(&mut self, name: &str, help: &str, kind: &str) -> Family<'_> {
+        let at = self.0.iter().position(|family| family.name == name).unwrap_or_else(|| {
+            let help = help.replace('\\', "\\\\").replace('\n', "\\n");
+            let text = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
+            self.0.push(FamilyText { name: name.to_owned(), text, has_samples: false });
             self.0.len() - 1
         });
-        Family(self.0[at].mut_metric())
+        Family(&mut self.0[at])
     }
 }
 
-pub struct Family<'a>(&'a mut Vec<Metric>);
+pub struct Family<'a>(&'a mut FamilyText);
 
 impl Family<'_> {
     /// Adds the value of a counter or gauge.
     pub fn put(&mut self, labels: &[(&str, &str)], value: f64) {
-        let (mut counter, mut gauge) = (Counter::default(), Gauge::default());
-        counter.set_value(value);
-        gauge.set_value(value);
-        let metric = self.add(labels);
-        // The encoder reads the one that the family's type names.
-        metric.set_counter(counter);
-        metric.set_gauge(gauge);
+        self.sample("", labels, value);
     }
 
     /// Adds a histogram. `unit` converts the counted values to the exported unit.
     pub fn tally(&mut self, labels: &[(&str, &str)], tally: &Tally, unit: f64) {
-        let bucket = |(bound, count): &(u64, u64)| {
-            let mut bucket = Bucket::default();
-            // Nine digits: 62.5 us must not become 0.000062500000001 s.
-            bucket.set_upper_bound((*bound as f64 * unit * 1e9).round() / 1e9);
-            bucket.set_cumulative_count(*count);
-            bucket
-        };
-        let mut histogram = Histogram::default();
-        histogram.set_bucket(tally.up_to.iter().map(bucket).collect());
-        histogram.set_sample_count(tally.count);
-        histogram.set_sample_sum(tally.sum as f64 * unit);
-        self.add(labels).set_histogram(histogram);
+        // Nine digits: 62.5 us must not become 0.000062500000001 s.
+        let text = |bound: u64| ((bound as f64 * unit * 1e9).round() / 1e9).to_string();
+        let buckets = tally.up_to.iter().map(|(bound, count)| (text(*bound), *count));
+        for (bound, count) in buckets.chain([("+Inf".to_owned(), tally.count)]) {
+            self.sample("_bucket", &[labels, &[("le", &bound)]].concat(), count as f64);
+        }
+        self.sample("_sum", labels, tally.sum as f64 * unit);
+        self.sample("_count", labels, tally.count as f64);
     }
 
-    fn add(&mut self, labels: &[(&str, &str)]) -> &mut Metric {
-        let pair = |(name, value): &(&str, &str)| {
-            let mut pair = LabelPair::default();
-            pair.set_name((*name).to_owned());
-            pair.set_value((*value).to_owned());
-            pair
-        };
-        self.0.push_mut(Metric::from_label(labels.iter().map(pair).collect()))
-    }
-}
-
-/// Reads lock-free counters at each scrape.
-pub(super) struct CounterReader<F> {
-    descs: Vec<Desc>,
-    read: F,
-}
-
-impl<F: Fn(&mut Families)> CounterReader<F> {
-    /// `read` must begin the same families each time: the registry learns their names from a first reading.
-    pub(super) fn new(read: F) -> prometheus::Result<Self> {
-        let mut families = Families::default();
-        read(&mut families);
-        let desc = |family: &MetricFamily| {
-            Desc::new(family.name().to_owned(), family.help().to_owned(), Vec::new(), HashMap::new())
-        };
-        Ok(Self { descs: families.0.iter().map(desc).collect::<Result<_, _>>()?, read })
+    fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: f64) {
+        let FamilyText { name, text, has_samples } = self.0;
+        *has_samples = true;
+        text.extend([name, suffix]);
+        for (at, (label, value)) in labels.iter().enumerate() {
+            text.extend([if at == 0 { "{" } else { "," }, label, "=\""]);
+            push_escaped(text, value);
+            text.push('"');
+        }
+        let end = if labels.is_empty() { "" } else { "}" };
+        // A string accepts every write.
+        let _ = writeln!(text, "{end} {value}");
     }
 }
 
-impl<F: Fn(&mut Families) + Send + Sync> Collector for CounterReader<F> {
-    fn desc(&self) -> Vec<&Desc> {
-        self.descs.iter().collect()
-    }
-
-    fn collect(&self) -> Vec<MetricFamily> {
-        let mut families = Families::default();
-        (self.read)(&mut families);
-        families.0
+fn push_escaped(text: &mut String, value: &str) {
+    for character in value.chars() {
+        match character {
+            '\\' | '"' => text.extend(['\\', character]),
+            '\n' => text.push_str("\\n"),
+            _ => text.push(character),
+        }
     }
 }
 

@@ -11,11 +11,11 @@ mod store_counts;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use parking_lot::RwLock;
 use prometheus::core::Collector;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 use raft_core::{Durations, Sizes};
 
-use self::families::CounterReader;
 pub use self::families::{Families, Family};
 use self::obstacles::Obstacles;
 pub use self::obstacles::{OPERATOR_KINDS, reason};
@@ -25,9 +25,12 @@ pub use self::store_counts::{CountsByStore, StoreCounts};
 /// Name and help text of a family to which both gRPC and HTTP contribute.
 pub const CONCURRENCY: (&str, &str) = ("pd_server_api_concurrency", "Calls and requests in progress.");
 
+type Reader = Box<dyn Fn(&mut Families) + Send + Sync>;
+
 /// All counters of this process.
 pub struct Metrics {
     registry: Registry,
+    readers: RwLock<Vec<Reader>>,
     /// Region heartbeats that the planner accepted, of all stores. The web page shows their rate.
     pub region_heartbeats: AtomicU64,
     pub store_heartbeats: IntCounter,
@@ -75,6 +78,7 @@ impl Default for Metrics {
             operators: Operators::new(&registry),
             obstacles: Obstacles::new(&registry),
             registry,
+            readers: RwLock::default(),
         };
         let query_region = Arc::clone(&metrics.query_region);
         metrics.register(move |out| {
@@ -86,15 +90,16 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Registers a collector: at each scrape `read` exports the counters of one owner. It must not wait, and
-    /// must begin the same families each time.
+    /// Registers a collector: at each scrape `read` exports the counters of one owner. It must not wait.
     pub fn register(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
-        CounterReader::new(read).and_then(|reader| self.registry.register(Box::new(reader))).expect(NAMED);
+        self.readers.write().push(Box::new(read));
     }
 
     /// Reads everything that is registered.
     pub fn gather(&self) -> Families {
-        Families(self.registry.gather())
+        let mut families = Families::of(&self.registry);
+        self.readers.read().iter().for_each(|read| read(&mut families));
+        families
     }
 
     /// A leader's term is over. Its operators and heartbeat streams ended with it.

@@ -117,7 +117,7 @@ mod tests {
             planner.handle_store_meta(Time(0), meta(state)).unwrap();
             obstacles.count_second(&planner, Time(0));
         }
-        let text = Families(registry.gather()).into_text();
+        let text = Families::of(&registry).into_text();
         let line = r#"{action="filter-target",scope="replicas",target="4",type="store-leaves"} 2"#;
         assert!(text.contains(line), "{text}");
     }

@@ -317,7 +317,7 @@ mod tests {
         operators.event(&created(Cause::TransferHotReadLeader, OperatorKind::HotRegion, vec![transfer()]));
         operators.event(&created(Cause::MoveHotWriteRegion, OperatorKind::HotRegion, move_steps()));
         operators.event(&created(Cause::ScatterRegion, OperatorKind::Admin, move_steps()));
-        let text = Families(registry.gather()).into_text();
+        let text = Families::of(&registry).into_text();
         let by_store: Vec<&str> = text.lines().filter(|line| line.contains("store=")).collect();
         assert_eq!(
             by_store,
@@ -343,7 +343,7 @@ mod tests {
         }
         operators.event(&event(4_000, OperatorChange::Finished));
         operators.event(&event(5_000, OperatorChange::Finished));
-        let text = Families(registry.gather()).into_text();
+        let text = Families::of(&registry).into_text();
         for line in [
             "pd_schedule_operators_count{event=\"create\",type=\"balance-region\"} 1",
             "pd_schedule_operators_count{event=\"finish\",type=\"balance-region\"} 1",

@@ -21,7 +21,7 @@ use pd_member::{Member, Members};
 use pd_records::config::{ConfigChangeError, Draft, ReplicatedConfig, SettingError, Settings};
 use pd_records::gc::{GcLeader, SafePoints};
 use pd_records::ids::{IdError, Ids};
-use pd_records::resource_control::{ResourceGroups, StoredGroups};
+use pd_records::resource_control::ResourceGroups;
 use pd_records::tso::TsoHandle;
 use proto::metapb;
 use tokio::sync::{Mutex, watch};
@@ -161,7 +161,6 @@ impl LeaderSession {
         let over = CancellationToken::new();
         // If a later step fails, this guard cancels the tasks that have already started.
         let failed = over.clone().drop_guard();
-        let groups = StoredGroups::load(&pd.kv)?;
         let writer = pd.kv.writer(term);
         // This comes last, because the leases start to expire here, and clients cannot renew them before this
         // function returns.
@@ -171,7 +170,7 @@ impl LeaderSession {
             over.clone()
                 .run_until_cancelled_owned(Arc::clone(&pd.migration).lead(writer.clone(), etcd.clone())),
         );
-        let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), etcd.clone(), groups);
+        let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), etcd.clone());
         tokio::spawn(over.clone().run_until_cancelled_owned(resource_groups.save_consumption()));
         let member_changes = MemberChanges::default();
         tokio::spawn(

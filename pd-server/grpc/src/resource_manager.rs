@@ -18,12 +18,15 @@ use crate::dispatch::call::Call;
 use crate::dispatch::header::PdError;
 use crate::dispatch::rpcs::{RpcResult, Rpcs};
 use crate::dispatch::words::{Changes, NamedLeader, Never, Normal, Operate, Read};
+use crate::pd::pause;
 
 /// Maximum number of groups in one request for tokens. A client asks for the groups that its users work in.
 const REQUESTS_MAX: usize = 10_000;
 /// Maximum number of kinds of tokens that are requested for one group. There is only one kind, the request
 /// unit.
 const KINDS_MAX: usize = 16;
+/// Groups that a request serves before it lets timestamps run.
+const GRANTS_PER_TURN: usize = 128;
 /// The response to a change.
 const DONE: &str = "Success!";
 
@@ -128,13 +131,14 @@ async fn grant(
         return Err(Status::invalid_argument(text));
     }
     let period = Duration::from_millis(request.target_request_period_ms);
-    let mut responses = Vec::new();
+    // The groups of a keyspace that cannot be read count as unknown.
+    let keyspaces: Vec<u32> = request.requests.iter().map(|asked| keyspace_id(asked.keyspace_id)).collect();
+    let _ = session.resource_groups.begin_keyspaces(keyspaces).await;
+    let (mut responses, mut steps) = (Vec::new(), 0);
     for asked in request.requests {
+        pause(&mut steps, GRANTS_PER_TURN).await;
         let keyspace_id = keyspace_id(asked.keyspace_id);
         let id = GroupId { keyspace_id, name: asked.resource_group_name };
-        if session.resource_groups.begin_keyspace(keyspace_id).await.is_err() {
-            continue;
-        }
         let work = match (asked.is_background, asked.is_tiflash) {
             (true, _) => Work::Background,
             (false, true) => Work::Analytics,

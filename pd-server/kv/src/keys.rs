@@ -79,6 +79,21 @@ pub fn keyspace_min_start_ts(keyspace_id: u32) -> Bytes {
     Bytes::from(format!("/keyspaces/tidb/{keyspace_id}/tidb/server/minstartts/"))
 }
 
+/// Prefix of the keys that the TiDB servers of all keyspaces write.
+pub const TIDB_KEYSPACES: &[u8] = b"/keyspaces/tidb/";
+
+/// The keyspace of a key below [`keyspace_min_start_ts`].
+pub fn keyspace_of_min_start_ts(key: &[u8]) -> Option<u32> {
+    let (keyspace_id, _) = keyspace_after(TIDB_KEYSPACES, key)?;
+    key.starts_with(&keyspace_min_start_ts(keyspace_id)).then_some(keyspace_id)
+}
+
+/// The keyspace ID that follows `prefix` in a key, and the rest of the key after the next slash.
+pub fn keyspace_after<'a>(prefix: &[u8], key: &'a [u8]) -> Option<(u32, &'a [u8])> {
+    let mut parts = key.strip_prefix(prefix)?.splitn(2, |byte| *byte == b'/');
+    Some((std::str::from_utf8(parts.next()?).ok()?.parse().ok()?, parts.next()?))
+}
+
 /// Whether a TiDB server holds its server ID with this key, in any keyspace.
 pub(crate) fn is_tidb_server_id(key: &[u8]) -> bool {
     let directory = key.iter().rposition(|byte| *byte == b'/').map(|end| &key[..end]);
@@ -107,20 +122,14 @@ pub fn service_limit(keyspace_id: u32) -> Bytes {
     [SERVICE_LIMITS, keyspace_id.to_string().as_bytes()].concat().into()
 }
 
-/// The keyspace whose service limit has this key.
-pub fn service_limit_of(key: &[u8]) -> Option<u32> {
-    std::str::from_utf8(key.strip_prefix(SERVICE_LIMITS)?).ok()?.parse().ok()
-}
-
 /// The keyspace and the name of the resource group whose settings have this key.
 pub fn resource_group_of(key: &[u8]) -> Option<(Option<u32>, String)> {
     let text = |bytes: &[u8]| std::str::from_utf8(bytes).ok().map(str::to_owned);
     if let Some(name) = key.strip_prefix(RESOURCE_GROUP_SETTINGS) {
         return Some((None, text(name)?));
     }
-    let rest = text(key.strip_prefix(RESOURCE_GROUP_KEYSPACE_SETTINGS)?)?;
-    let (id, name) = rest.split_once('/')?;
-    Some((Some(id.parse().ok()?), name.to_owned()))
+    let (keyspace_id, name) = keyspace_after(RESOURCE_GROUP_KEYSPACE_SETTINGS, key)?;
+    Some((Some(keyspace_id), text(name)?))
 }
 
 /// True for records of current and removed members, and of a recovery, in any cluster.
@@ -398,6 +407,11 @@ impl Keys {
     /// The GC safe point of a keyspace that collects its own garbage: JSON.
     pub fn keyspace_gc_safe_point(&self, keyspace_id: u32) -> Bytes {
         self.under(&format!("keyspaces/gc_safe_point/{keyspace_id:08}"))
+    }
+
+    /// Prefix of the safe points of the services of all keyspaces.
+    pub fn service_safe_points_of_keyspaces(&self) -> Bytes {
+        self.under("keyspaces/service_safe_point/")
     }
 
     /// Prefix of the service safe points of a keyspace that collects its own garbage.
@@ -706,7 +720,9 @@ mod tests {
             assert_eq!(resource_group_of(other), None);
         }
         assert_eq!(service_limit(7), "resource_group/keyspace/service_limits/7");
-        assert_eq!((service_limit_of(&service_limit(7)), service_limit_of(SERVICE_LIMITS)), (Some(7), None));
+        let server = [&keyspace_min_start_ts(7)[..], b"tidb-0"].concat();
+        assert_eq!(keyspace_of_min_start_ts(&server), Some(7));
+        assert_eq!(keyspace_of_min_start_ts(&keyspace_txn_safe_point(7)), None);
     }
 
     #[test]

@@ -131,6 +131,73 @@ async fn consumption_survives_a_restart() {
     assert_eq!(shown["ru_consumption"]["r_r_u"].as_f64(), Some(14.0), "{body}");
 }
 
+fn in_keyspace(id: u32) -> Option<wire::KeyspaceIdValue> {
+    Some(wire::KeyspaceIdValue { keyspace: Some(wire::keyspace_id_value::Keyspace::Value(id)) })
+}
+
+/// Reports 7 spent units for the default group of each keyspace. Returns the keyspaces in the response.
+async fn report(client: &mut Client, keyspaces: &[u32]) -> Vec<Option<wire::KeyspaceIdValue>> {
+    let report = |id: &u32| wire::TokenBucketRequest {
+        resource_group_name: "default".to_owned(),
+        keyspace_id: in_keyspace(*id),
+        consumption_since_last_request: Some(wire::Consumption { r_r_u: 7.0, ..Default::default() }),
+        ..Default::default()
+    };
+    let request =
+        wire::TokenBucketsRequest { requests: keyspaces.iter().map(report).collect(), ..Default::default() };
+    let mut responses = client.acquire_token_buckets(stream::iter([request])).await.unwrap().into_inner();
+    responses.message().await.unwrap().unwrap().responses.iter().map(|it| it.keyspace_id).collect()
+}
+
+#[tokio::test]
+async fn a_keyspace_is_read_at_its_first_request_and_has_metrics_only_for_what_it_uses() {
+    let mut server = Server::start();
+    server.bootstrap().await;
+    server.post("config", json!({"keyspace.wait-region-split": false})).await;
+    for id in [1, 2, 10] {
+        let keyspace = json!({"id": id, "name": format!("tenant{id}")});
+        assert_eq!(server.http_json("POST", "/pd/api/v2/keyspaces/id", &keyspace).await.0, 200);
+    }
+    let connection = server.channel().await;
+    let mut client = Client::new(connection.clone());
+    add(&mut client, group("unused", 1)).await.unwrap();
+    for (id, name) in [(2, "kept"), (10, "dropped")] {
+        add(&mut client, wire::ResourceGroup { keyspace_id: in_keyspace(id), ..group(name, 1) })
+            .await
+            .unwrap();
+    }
+    let key = "resource_group/keyspace/states/1/default".into();
+    let mut saves = watch(connection, WatchCreateRequest { key, ..Default::default() }).await;
+    assert_eq!(report(&mut client, &[0xbad, 1]).await, [in_keyspace(1)]);
+    next(&mut saves).await;
+    let series = async |server: &Server, labels: [&str; 4]| {
+        let (_, metrics) = server.http("GET", "/metrics").await;
+        labels.map(|label| metrics.lines().filter(|line| line.contains(label)).count())
+    };
+    let labels = [r#""unused""#, r#"keyspace_id="1""#, r#"keyspace_id="2""#, r#"keyspace_id="10""#];
+    assert_eq!(series(&server, labels).await, [3, 13, 3, 3]);
+
+    server.restart();
+    let mut client = Client::new(server.channel().await);
+    let list = async |client: &mut Client, keyspace_id| {
+        let request = wire::ListResourceGroupsRequest { keyspace_id, with_ru_stats: true };
+        let groups = client.list_resource_groups(request).await.unwrap().into_inner().groups;
+        Vec::from_iter(groups.iter().map(|it| format!("{} {}", it.name, it.ru_stats.unwrap().r_r_u)))
+    };
+    assert_eq!(list(&mut client, None).await, ["default 0", "unused 0"]);
+    assert_eq!(series(&server, labels).await, [3, 0, 0, 0]);
+    report(&mut client, &[1]).await;
+    assert_eq!(list(&mut client, in_keyspace(1)).await, ["default 14"]);
+    assert_eq!(list(&mut client, in_keyspace(2)).await, ["default 0", "kept 0"]);
+    for id in [10, 0xbad] {
+        let resource_group_name = "dropped".to_owned();
+        let request = wire::DeleteResourceGroupRequest { resource_group_name, keyspace_id: in_keyspace(id) };
+        client.delete_resource_group(request).await.unwrap();
+    }
+    assert_eq!(list(&mut client, in_keyspace(10)).await, ["default 0"]);
+    assert_eq!(series(&server, labels).await, [3, 13, 3, 0]);
+}
+
 #[tokio::test]
 async fn a_keyspace_limits_all_its_groups_together() {
     let mut server = Server::start();

@@ -1,6 +1,7 @@
 //! Tests which services hold back garbage collection, and how far it can go.
 
 use bytes::Bytes;
+use proto::etcdserverpb::kv_client::KvClient;
 use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::meta_storagepb::{GetRequest, PutRequest};
 use proto::pdpb;
@@ -8,6 +9,7 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 use crate::boot::bootstrap;
+use crate::etcd::{grant, put};
 use crate::heartbeats::{Heartbeats, region};
 use crate::server::{Deadline, PdConnection, Server};
 use crate::skewed_group::SkewedGroup;
@@ -126,6 +128,27 @@ async fn a_barrier_is_reported_with_its_scope_and_deleted_only_there() {
         assert_eq!(delete(&format!("v2/gc/safepoint/{keyspace}/cdc")).await.0, status, "{keyspace}");
     }
     assert_eq!(delete("v1/gc/safepoint/cdc").await.0, 200, "it exists nowhere");
+}
+
+#[tokio::test]
+async fn a_transaction_is_reported_with_its_keyspace() {
+    let server = Server::start();
+    server.bootstrap().await;
+    server.post("config", json!({"keyspace.wait-region-split": false})).await;
+    for name in ["idle", "running"] {
+        let keyspace = json!({"name": name, "config": {"gc_management_type": "keyspace_level"}});
+        assert_eq!(server.http_json("POST", "/pd/api/v2/keyspaces", &keyspace).await.0, 200);
+    }
+    let channel = server.channel().await;
+    let lease = grant(&channel, TTL_S).await;
+    let mut etcd = KvClient::new(channel);
+    // The first keyspace does not exist.
+    for keyspace_id in [99, 2] {
+        let key = format!("/keyspaces/tidb/{keyspace_id}{MIN_START_TS}a");
+        etcd.put(proto::etcdserverpb::PutRequest { lease, ..put(&key, HOUR.to_string()) }).await.unwrap();
+    }
+    let text = "TiDB server a is blocking garbage collection in keyspace 2 (running)";
+    server.wait_for("/pd/api/v2/health", |health| health.to_string().contains(text)).await;
 }
 
 #[tokio::test]

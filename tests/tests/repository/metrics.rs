@@ -418,7 +418,8 @@ const HEAD: &str = "\
 
 To monitor a cluster, let Prometheus scrape `GET /metrics` on the client port of every member. Each member exports metrics about
 itself, but only the leader exports those about stores, Regions and scheduling, so a sum over all members counts nothing twice. The
-counters of the planner and of store limits restart at 0 whenever the leader changes.
+counters of the planner and of store limits restart at 0 whenever the leader changes. Idle
+[resource groups](resource-groups.md#follow-the-consumption) have few series or none.
 
 Metrics have the same names and labels as in tikv/pd wherever possible, so [its dashboard and alerts](dashboards.md) keep working. The
 tables below list all differences.

@@ -32,7 +32,7 @@ const REST_MAX: Duration = Duration::from_secs(60);
 /// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
 pub type GcNeed = Result<OldestNeed, String>;
 
-/// Finds the oldest need. That reads all keyspaces, so a result is reused for a multiple of the time that it
+/// Finds the oldest need. That reads all busy keyspaces, so a result is reused for a multiple of the time that it
 /// took.
 #[derive(Clone, Default)]
 pub struct GcNeeds {

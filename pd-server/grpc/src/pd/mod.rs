@@ -21,6 +21,8 @@ mod text;
 mod timestamps;
 pub mod tso;
 
+pub(crate) use self::regions::pause;
+
 use crate::dispatch::rpcs::Rpcs;
 
 pub fn register(rpcs: &mut Rpcs) {

@@ -2,7 +2,8 @@
 //! Prometheus.
 //!
 //! Each scrape reads the current state. It asks the planner two short questions: one for the health status,
-//! and one for numbers that only the planner has. Only the leader exports stores and Regions.
+//! and one for numbers that only the planner has. Only the leader exports stores and Regions. Whatever
+//! grows with the cluster is written at low priority.
 
 mod census;
 mod cluster;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
+use axum::response::IntoResponse;
 use http::{HeaderValue, Response, StatusCode};
 use pd_cluster::metrics::{Families, Metrics};
 use pd_cluster::{LeaderSession, LeaderSessions, PlannerQueries};
@@ -27,6 +29,8 @@ use pd_front::Responder::Local;
 use pd_limits::Limits;
 use pd_member::leadership::{Confirmed, NotLeader};
 use pd_member::pd::Pd;
+use pd_records::resource_control::{GroupId, GroupView};
+use tokio_util::task::AbortOnDropHandle;
 
 use self::census::Census;
 use crate::codec::json;
@@ -62,22 +66,38 @@ async fn scrape(
     context: RequestContext,
     shared: Arc<ScrapeState>,
 ) -> Response<Body> {
-    let mut out = metrics.gather();
-    shared.routes.write(&mut out);
-    member::write(&mut out, &pd, &sessions).await;
-    cluster::write_health(&mut out, &monitor).await;
-    if let Some(session) = sessions.current()
-        && let Ok(confirmed) = of_leader(&session, &metrics, &shared, context.limits()).await
-    {
-        out.append(confirmed.into_inner());
+    // These stay at normal priority, because they share locks and results with requests that have it.
+    let mut of_member = Families::default();
+    member::write(&mut of_member, &pd, &sessions).await;
+    cluster::write_health(&mut of_member, &monitor).await;
+    let leading = match sessions.current() {
+        Some(session) => Some((session.resource_groups.in_use().await, session)),
+        None => None,
+    };
+
+    let low_priority = context.limits().low_priority();
+    let text = low_priority.spawn(async move {
+        let mut out = metrics.gather();
+        shared.routes.write(&mut out);
+        out.append(of_member);
+        if let Some((groups, session)) = leading
+            && let Ok(confirmed) = of_leader(&session, groups, &metrics, &shared, context.limits()).await
+        {
+            out.append(confirmed.into_inner());
+        }
+        out.into_text()
+    });
+    match AbortOnDropHandle::new(text).await {
+        Ok(text) => json::with_type(StatusCode::OK, TEXT, Body::from(text)),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
-    json::with_type(StatusCode::OK, TEXT, Body::from(out.into_text()))
 }
 
 /// The metrics that only the leader exports. A member that loses leadership while it collects them exports
 /// none.
 async fn of_leader(
     session: &Arc<LeaderSession>,
+    groups: Vec<(GroupId, GroupView)>,
     metrics: &Metrics,
     shared: &ScrapeState,
     limits: &Limits,
@@ -85,7 +105,8 @@ async fn of_leader(
     // Checks the lease first, because the result would be dropped without one.
     session.confirm_now(())?;
     let (mut out, replicated_config) = (Families::default(), session.replicated_config());
-    resource_groups::write(&mut out, &session.resource_groups.all());
+    resource_groups::write(&mut out, &groups).await;
+    drop(groups);
     if let Ok(cluster) = session.cluster() {
         let planned = planned::ask(&shared.asking, &cluster).await;
         cluster::write(&mut out, replicated_config, &cluster, planned.as_ref());

@@ -1,8 +1,12 @@
 //! Metrics of the consumption and the limits of resource groups. The names are those of tikv/pd.
 
 use pd_cluster::metrics::{Families, Family};
-use pd_records::resource_control::{GroupId, GroupView, RequestUnits, Work};
+use pd_records::resource_control::{DEFAULT_GROUP, GroupId, GroupView, RequestUnits, Work};
 use proto::resource_manager::Consumption;
+use tokio::task::yield_now;
+
+/// Groups that are written before other work of low priority, such as TLS handshakes, has its turn.
+const GROUPS_PER_TURN: usize = 256;
 
 /// A number of the consumption, with name and help text of its counter.
 type Cost = (&'static str, &'static str, fn(&Consumption) -> f64);
@@ -20,16 +24,33 @@ const COSTS: [Cost; 6] = [
     }),
 ];
 
-/// Writes the numbers of all groups. Kinds of work on which a group has spent nothing are left out, except
-/// for transactions.
-pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
+/// A group, with the value of its label `keyspace_id`. That is empty for clients without a keyspace.
+struct Labelled<'a> {
+    name: &'a str,
+    keyspace: String,
+    view: &'a GroupView,
+}
+
+/// Writes the settings of these groups, and the consumption of the active ones. The default group of clients
+/// without a keyspace always has both, because a sum without any sample is empty instead of 0.
+pub async fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
+    for groups in groups.chunks(GROUPS_PER_TURN) {
+        let is_active = |(id, view): &&(GroupId, GroupView)| view.is_active || id.name == DEFAULT_GROUP;
+        write_consumption(out, &Vec::from_iter(groups.iter().filter(is_active).map(Labelled::of)));
+        write_settings(out, &Vec::from_iter(groups.iter().map(Labelled::of)));
+        yield_now().await;
+    }
+}
+
+/// Kinds of work on which a group has spent nothing are left out, except for transactions.
+fn write_consumption(out: &mut Families, groups: &[Labelled<'_>]) {
     for (name, help, cost) in COSTS {
         let mut family = out.counters(name, help);
-        for (id, group) in groups {
+        for group in groups {
             for work in Work::ALL {
-                let spent = cost(group.consumed.of(work)).max(0.0);
+                let spent = cost(group.view.consumed.of(work)).max(0.0);
                 if spent > 0.0 || work == Work::Transactions {
-                    put(&mut family, id, work.word(), spent);
+                    group.put(&mut family, work.word(), spent);
                 }
             }
         }
@@ -38,51 +59,51 @@ pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
     write_peaks(out, groups, "write", |peak| peak.write);
     let help = "Requests to stores, by reading and writing.";
     let mut family = out.counters("resource_manager_resource_request_count", help);
-    for (id, group) in groups {
-        let total = group.consumed.in_this_term();
+    for group in groups {
+        let total = group.view.consumed.in_this_term();
         for (kind, count) in [("read", total.kv_read_rpc_count), ("write", total.kv_write_rpc_count)] {
-            put(&mut family, id, kind, count);
+            group.put(&mut family, kind, count);
         }
     }
+}
+
+fn write_settings(out: &mut Families, groups: &[Labelled<'_>]) {
     let help = "Settings of resource groups.";
     let mut family = out.gauges("resource_manager_server_group_config", help);
-    for (id, group) in groups {
-        let bucket = group.settings.r_u_settings.as_ref().and_then(|settings| settings.r_u.as_ref());
+    for group in groups {
+        let bucket = group.view.settings.r_u_settings.as_ref().and_then(|settings| settings.r_u.as_ref());
         let limits = bucket.and_then(|bucket| bucket.settings).unwrap_or_default();
         for (kind, value) in [
             ("ru_per_sec", limits.fill_rate as f64),
             ("ru_capacity", limits.burst_limit as f64),
-            ("priority", f64::from(group.settings.priority)),
+            ("priority", f64::from(group.view.settings.priority)),
         ] {
-            put(&mut family, id, kind, value);
+            group.put(&mut family, kind, value);
         }
     }
 }
 
-fn write_peaks(
-    out: &mut Families,
-    groups: &[(GroupId, GroupView)],
-    kind: &str,
-    units: fn(RequestUnits) -> f64,
-) {
+fn write_peaks(out: &mut Families, groups: &[Labelled<'_>], kind: &str, units: fn(RequestUnits) -> f64) {
     let name = format!("resource_manager_resource_unit_{kind}_request_unit_max_per_sec");
     let help = format!("Most {kind} request units that clients reported in one of the last 20 seconds.");
     let mut family = out.gauges(&name, &help);
-    for (id, group) in groups {
-        let keyspace = keyspace(id);
-        family.put(&[("resource_group", id.name.as_str()), ("keyspace_id", &keyspace)], units(group.peak));
+    for group in groups {
+        family
+            .put(&[("resource_group", group.name), ("keyspace_id", &group.keyspace)], units(group.view.peak));
     }
 }
 
-/// Empty for groups of clients without a keyspace.
-fn keyspace(id: &GroupId) -> String {
-    id.keyspace().map_or(String::new(), |id| id.to_string())
-}
+impl<'a> Labelled<'a> {
+    fn of((id, view): &'a (GroupId, GroupView)) -> Self {
+        Self { name: &id.name, keyspace: id.keyspace().map_or(String::new(), |id| id.to_string()), view }
+    }
 
-fn put(family: &mut Family<'_>, id: &GroupId, kind: &str, value: f64) {
-    let keyspace = keyspace(id);
-    // TiDB Dashboard uses the older label `name`.
-    let name = id.name.as_str();
-    family
-        .put(&[("name", name), ("resource_group", name), ("type", kind), ("keyspace_id", &keyspace)], value);
+    fn put(&self, family: &mut Family<'_>, kind: &str, value: f64) {
+        let Self { name, keyspace, .. } = self;
+        // TiDB Dashboard uses the older label `name`.
+        family.put(
+            &[("name", name), ("resource_group", name), ("type", kind), ("keyspace_id", keyspace)],
+            value,
+        );
+    }
 }

@@ -296,8 +296,13 @@ mod tests {
             "background_settings":{"job_types":["br"]},"keyspace_id":{"value":7}}"#;
         let settings = wire::ResourceGroup::from(serde_json::from_str::<GroupJson>(sent).unwrap());
         assert_eq!(settings.keyspace_id.unwrap().keyspace, Some(Keyspace::Value(7)));
-        let view =
-            GroupView { settings, tokens: None, consumed: Consumed::default(), peak: Default::default() };
+        let view = GroupView {
+            settings,
+            tokens: None,
+            consumed: Consumed::default(),
+            peak: Default::default(),
+            is_active: false,
+        };
         let mut shown = serde_json::to_value(GroupJson::of(view, false)).unwrap();
         assert_eq!(shown["r_u_settings"]["r_u"]["state"], serde_json::json!({"initialized": false}));
         shown["r_u_settings"]["r_u"].as_object_mut().unwrap().remove("state");

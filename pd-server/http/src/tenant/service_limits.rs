@@ -50,7 +50,7 @@ async fn set_named(session: Session, Path(name): Path<String>, body: Bytes) -> H
 
 async fn limit_of(session: &Session, keyspace: &str) -> HttpResult {
     let keyspace_id = keyspace_named(session, keyspace).await?;
-    let service_limit = session.resource_groups.service_limit(keyspace_id);
+    let service_limit = session.resource_groups.service_limit(keyspace_id).await.map_err(rejected)?;
     Ok(json::v2_style(StatusCode::OK, &ServiceLimitJson { service_limit }))
 }
 

@@ -23,6 +23,8 @@ mod barrier;
 mod blocker;
 mod scope;
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use barrier::NEVER;
@@ -30,7 +32,7 @@ pub use barrier::{BarrierScope, GcBarrier, ServiceSafePoint};
 pub use blocker::{Blocker, OldestNeed};
 use pd_kv::etcd::Etcd;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, Kv, KvError, Op, Phase, TXN_OPERATIONS_MAX, Txn, run_to_completion};
+use pd_kv::state::{Compare, KeyRange, Kv, KvError, Op, Phase, TXN_OPERATIONS_MAX, Txn, run_to_completion};
 pub use scope::{GcCaller, GcScope, GcState};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tracing::info;
@@ -479,7 +481,11 @@ pub fn worker_record(kv: &Kv, keys: &Keys, scope: GcScope) -> Result<(bytes::Byt
 /// since 1970.
 pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<OldestNeed>, GcError> {
     let mut oldest = GcScope::Unified.read(kv, keys)?.blocker(now_s).map(OldestNeed::from);
-    for keyspace in keyspaces::list(kv, keys, 0, usize::MAX)? {
+    for keyspace_id in keyspaces_with_needs(kv, keys)? {
+        let keyspace = match keyspaces::by_id(kv, keys, keyspace_id) {
+            Err(KeyspaceError::NotFound) => continue,
+            found => found?,
+        };
         if keyspace.collects_own_garbage() {
             let other = GcScope::Keyspace(keyspace.id).read(kv, keys)?.blocker(now_s);
             let other =
@@ -489,6 +495,21 @@ pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<OldestNeed
         }
     }
     Ok(oldest)
+}
+
+/// The keyspaces that have a barrier or a running TiDB server, whose record is attached to its lease. Idle
+/// keyspaces have neither, and most are idle.
+fn keyspaces_with_needs(kv: &Kv, keys: &Keys) -> Result<BTreeSet<u32>, KvError> {
+    use pd_kv::keys::{TIDB_KEYSPACES, keyspace_after, keyspace_of_min_start_ts};
+
+    let (mut found, barriers) = (BTreeSet::new(), keys.service_safe_points_of_keyspaces());
+    kv.visit_attached(TIDB_KEYSPACES, |key| found.extend(keyspace_of_min_start_ts(key)))?;
+    kv.visit(&KeyRange::prefix(barriers.clone()), kv.revision(), |record| {
+        let barrier = keyspace_after(&barriers, &record.key).filter(|(_, id)| *id != GC_WORKER.as_bytes());
+        found.extend(barrier.map(|(keyspace_id, _)| keyspace_id));
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
 }
 
 /// The oldest barrier from before a recovery whose data may be gone, apart from those of single keyspaces.

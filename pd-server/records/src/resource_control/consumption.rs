@@ -51,16 +51,6 @@ impl Consumed {
         Self { earlier, ..Self::default() }
     }
 
-    /// The record of a group's state, in tikv/pd's format. It has no tokens, because a new leader starts with
-    /// full buckets.
-    pub(super) fn record(&self) -> String {
-        let mut total = self.total();
-        let (amounts, counts) = fields(&mut total);
-        let amounts = amounts.map(|(name, amount)| (name.to_owned(), json!(*amount)));
-        let counts = counts.map(|(name, count)| (name.to_owned(), json!(*count)));
-        json!({ CONSUMPTION_FIELD: amounts.into_iter().chain(counts).collect::<Map<_, _>>() }).to_string()
-    }
-
     /// The consumption for one kind of work in this leader term.
     pub fn of(&self, work: Work) -> &Consumption {
         &self.by_work[work as usize]
@@ -83,6 +73,16 @@ impl Consumed {
     pub fn add(&mut self, work: Work, spent: &Consumption) {
         add(&mut self.by_work[work as usize], *spent);
     }
+}
+
+/// The record of a group's state, in the format of tikv/pd, which also leaves out zeros. It has no tokens,
+/// because a new leader starts with full buckets.
+pub(super) fn record(mut total: Consumption) -> String {
+    let (amounts, counts) = fields(&mut total);
+    let amounts = amounts.map(|(name, amount)| (name.to_owned(), json!(*amount)));
+    let counts = counts.map(|(name, count)| (name.to_owned(), json!(*count)));
+    let spent = amounts.into_iter().chain(counts).filter(|(_, number)| number.as_f64() != Some(0.0));
+    json!({ CONSUMPTION_FIELD: spent.collect::<Map<_, _>>() }).to_string()
 }
 
 type Fields<'a, T, const N: usize> = [(&'static str, &'a mut T); N];
@@ -133,7 +133,9 @@ mod tests {
         consumed.add(Work::Background, &spent);
         let total = Consumption { r_r_u: 3.5, w_r_u: 4.0, ..spent };
         assert_eq!((consumed.in_this_term(), consumed.total()), (spent, total));
-        assert_eq!(Consumed::from_record(consumed.record().as_bytes()).total(), total);
+        let saved = super::record(total);
+        assert_eq!(Consumed::from_record(saved.as_bytes()).total(), total);
+        assert!(!saved.contains("read_bytes"), "{saved}");
         assert_eq!(Consumed::from_record(b"[broken"), Consumed::default());
     }
 

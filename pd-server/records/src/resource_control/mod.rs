@@ -1,8 +1,9 @@
 //! Resource control: how many request units the clients of a resource group may spend.
 //!
 //! The settings of the groups are in the replicated state, where clients and stores watch them. The leader
-//! keeps the groups in memory, with their tokens and their consumption. It saves the consumption, because
-//! people bill by it. Tokens are not saved, so a new leader starts with full buckets.
+//! reads the groups of a keyspace at its first request, and keeps them in memory with their tokens and their
+//! consumption until the keyspace is idle. It saves the consumption, because people bill by it. Tokens are not
+//! saved, so a new leader starts with full buckets.
 
 mod consumption;
 mod group;
@@ -10,8 +11,10 @@ mod groups;
 mod peak;
 mod saving;
 mod service_limit;
+mod stored;
 mod token_bucket;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,21 +26,29 @@ use parking_lot::Mutex;
 use pd_kv::audit_record::AuditRecord;
 use pd_kv::etcd::Etcd;
 use pd_kv::keys::{self, Keys};
-use pd_kv::state::{KeyRange, Kv, KvError, Op, Txn, run_to_completion};
+use pd_kv::state::{Kv, KvError, Op, Txn, run_to_completion};
 use peak::RecentSeconds;
 pub use peak::RequestUnits;
 use prost::Message;
 use proto::resource_manager::{Consumption, ResourceGroup};
 use raft_core::BootTime;
 use serde_json::{Map, Number, Value};
-use service_limit::ServiceLimits;
+use stored::StoredKeyspace;
 use token_bucket::TokenRequest;
 pub use token_bucket::{Grant, TokenBucket, TokenLimits};
-use tokio::sync::{Notify, OwnedMutexGuard};
-use tracing::{info, warn};
+use tokio::sync::{OwnedMutexGuard, Semaphore};
+use tracing::info;
 
 use crate::config;
-use crate::keyspaces::{self, KeyspaceError, NO_KEYSPACE_ID};
+use crate::keyspaces::{KeyspaceError, NO_KEYSPACE_ID};
+
+/// A group without consumption for this long is idle, and so is a keyspace without requests. tikv/pd drops the
+/// metrics of a group after the same time.
+const IDLE_AFTER: Duration = Duration::from_secs(20 * 60);
+/// Concurrent reads of keyspaces. Each blocks a thread, and all clients return together after a failover.
+const READS_MAX: usize = 8;
+/// Groups that a pass visits before it lets token requests and timestamps run.
+const GROUPS_PER_TURN: usize = 256;
 
 /// Identifies a group. [`NO_KEYSPACE_ID`] stands for clients without a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +67,8 @@ pub struct GroupView {
     pub consumed: Consumed,
     /// The busiest of the last 20 seconds.
     pub peak: RequestUnits,
+    /// Its clients have spent something in the last 20 minutes of this leader term.
+    pub is_active: bool,
 }
 
 /// The groups of one leader term. Cheap to clone.
@@ -66,18 +79,9 @@ pub struct ResourceGroups {
     /// Clients may write the same keys.
     etcd: Etcd,
     groups: Arc<Mutex<Groups>>,
-    /// Lock order: first the groups, then these limits.
-    service_limits: Arc<Mutex<ServiceLimits>>,
+    reads: Arc<Semaphore>,
     /// Locked from the check to the end of a change.
     changing: Arc<tokio::sync::Mutex<()>>,
-    /// Notified when a group has consumption that is not saved yet.
-    unsaved: Arc<Notify>,
-}
-
-/// The groups and the limits of keyspaces as a new leader finds them.
-pub struct StoredGroups {
-    groups: Groups,
-    service_limits: ServiceLimits,
 }
 
 struct Group {
@@ -90,6 +94,9 @@ struct Group {
     recent: RecentSeconds,
     /// The consumption has grown since it was last saved.
     is_unsaved: bool,
+    /// When it last grew, and when it was last saved, in this leader term.
+    spent_at: Option<BootTime>,
+    saved_at: Option<BootTime>,
 }
 
 /// Why a group was not read or changed. tikv/pd's errors have its texts.
@@ -121,42 +128,10 @@ impl GroupId {
     }
 }
 
-impl StoredGroups {
-    /// Reads the groups for a new leader term. Blocks on the disk. A broken record is left out, because it
-    /// must not keep this member from leading.
-    pub fn load(kv: &Kv) -> Result<Self, KvError> {
-        let mut groups = Groups::default();
-        for prefix in [keys::RESOURCE_GROUP_SETTINGS, keys::RESOURCE_GROUP_KEYSPACE_SETTINGS] {
-            for record in kv.range(&KeyRange::prefix(prefix), 0, None)?.kvs {
-                let settings = ResourceGroup::decode(record.value.clone());
-                match (keys::resource_group_of(&record.key), settings) {
-                    (Some((keyspace_id, name)), Ok(settings)) => {
-                        let keyspace_id = keyspace_id.unwrap_or(NO_KEYSPACE_ID);
-                        let id = GroupId { keyspace_id, name };
-                        let group = Group::load(kv, &id, settings)?;
-                        groups.insert(id, group);
-                    }
-                    (_, Ok(_) | Err(_)) => {
-                        warn!(key = %String::from_utf8_lossy(&record.key), "the record of a resource group is corrupt");
-                    }
-                }
-            }
-        }
-        Ok(Self { groups, service_limits: ServiceLimits::load(kv)? })
-    }
-}
-
 impl ResourceGroups {
-    pub fn new(kv: Kv, keys: Keys, etcd: Etcd, stored: StoredGroups) -> Self {
-        Self {
-            kv,
-            keys,
-            etcd,
-            groups: Arc::new(Mutex::new(stored.groups)),
-            service_limits: Arc::new(Mutex::new(stored.service_limits)),
-            changing: Arc::default(),
-            unsaved: Arc::default(),
-        }
+    pub fn new(kv: Kv, keys: Keys, etcd: Etcd) -> Self {
+        let reads = Arc::new(Semaphore::new(READS_MAX));
+        Self { kv, keys, etcd, groups: Arc::default(), reads, changing: Arc::default() }
     }
 
     /// A handle for the same groups that notes its changes in `audit`.
@@ -168,16 +143,34 @@ impl ResourceGroups {
     /// The groups of a keyspace, by name.
     pub async fn list(&self, keyspace_id: u32) -> Result<Vec<GroupView>, GroupError> {
         self.begin_keyspace(keyspace_id).await?;
-        Ok(self.groups.lock().of_keyspace(keyspace_id).map(Group::view).collect())
+        let now = BootTime::now();
+        Ok(self.groups.lock().of_keyspace(keyspace_id).map(|group| group.view(now)).collect())
     }
 
-    pub fn all(&self) -> Vec<(GroupId, GroupView)> {
-        self.groups.lock().iter().map(|(id, group)| (id.clone(), group.view())).collect()
+    /// The groups in memory, except for the idle default groups of keyspaces. It does not wait for the disk.
+    pub async fn in_use(&self) -> Vec<(GroupId, GroupView)> {
+        let (mut found, mut last) = (Vec::new(), None);
+        loop {
+            let now = BootTime::now();
+            last = {
+                let groups = self.groups.lock();
+                let turn = groups.after(last.as_ref()).take(GROUPS_PER_TURN).inspect(|(id, group)| {
+                    if group.is_active(now) || id.name != DEFAULT_GROUP || id.keyspace().is_none() {
+                        found.push(((*id).clone(), group.view(now)));
+                    }
+                });
+                turn.last().map(|(id, _)| id.clone())
+            };
+            if last.is_none() {
+                return found;
+            }
+            tokio::task::yield_now().await;
+        }
     }
 
     pub async fn get(&self, id: &GroupId) -> Result<GroupView, GroupError> {
         self.begin_keyspace(id.keyspace_id).await?;
-        let found = self.groups.lock().get(id).map(Group::view);
+        let found = self.groups.lock().get(id).map(|group| group.view(BootTime::now()));
         found.ok_or_else(|| GroupError::NotFound(id.name.clone()))
     }
 
@@ -186,7 +179,7 @@ impl ResourceGroups {
         let (id, settings) = group::check(asked)?;
         self.begin_keyspace(id.keyspace_id).await?;
         let alone = self.alone().await;
-        self.groups.lock().check_room(&id, &settings)?;
+        self.check_room(&id, &settings).await?;
         let ops = vec![put(&id, &settings), Op::delete(id.state_key())];
         self.commit(alone, ops, move |groups| {
             info!(keyspace = id.keyspace_id, group = id.name, "resource group added");
@@ -211,7 +204,7 @@ impl ResourceGroups {
         if group::limits(&settings).is_none() && limits_before.is_some() {
             settings.r_u_settings = limits_before;
         }
-        self.groups.lock().check_room(&id, &settings)?;
+        self.check_room(&id, &settings).await?;
         let put = vec![put(&id, &settings)];
         self.commit(alone, put, move |groups| {
             info!(keyspace = id.keyspace_id, group = id.name, "resource group changed");
@@ -227,6 +220,10 @@ impl ResourceGroups {
     pub async fn delete(&self, id: &GroupId) -> Result<(), GroupError> {
         if id.name == DEFAULT_GROUP {
             return Err(GroupError::Reserved);
+        }
+        match self.begin_keyspace(id.keyspace_id).await {
+            Ok(()) | Err(GroupError::Keyspace(KeyspaceError::NotFound)) => {}
+            Err(error) => return Err(error),
         }
         let alone = self.alone().await;
         if self.groups.lock().get(id).is_none() {
@@ -255,7 +252,7 @@ impl ResourceGroups {
         period: Duration,
     ) -> Option<Grant> {
         let mut groups = self.groups.lock();
-        let group = groups.get_mut(id)?;
+        let (group, limit) = groups.with_limit(id)?;
         let bucket = group.bucket.as_mut()?;
         group.is_used = true;
         let request = TokenRequest {
@@ -266,13 +263,13 @@ impl ResourceGroups {
             spent,
             period,
         };
-        let mut limits = self.service_limits.lock();
-        Some(token_bucket::grant(bucket, limits.bucket(id.keyspace_id), request, BootTime::now()))
+        Some(token_bucket::grant(bucket, limit, request, BootTime::now()))
     }
 
     /// The total rate of all groups of a keyspace, in tokens per second. 0 means no limit.
-    pub fn service_limit(&self, keyspace_id: u32) -> Number {
-        self.service_limits.lock().rate(keyspace_id)
+    pub async fn service_limit(&self, keyspace_id: u32) -> Result<Number, GroupError> {
+        self.begin_keyspace(keyspace_id).await?;
+        Ok(self.groups.lock().service_limits.rate(keyspace_id))
     }
 
     pub async fn set_service_limit(&self, keyspace_id: u32, rate: Number) -> Result<(), GroupError> {
@@ -281,59 +278,76 @@ impl ResourceGroups {
                 "service_limit: {rate} is negative; use 0 for no limit"
             )));
         }
+        self.begin_keyspace(keyspace_id).await?;
         let alone = self.alone().await;
         let put = vec![Op::put(keys::service_limit(keyspace_id), rate.to_string())];
-        let limits = Arc::clone(&self.service_limits);
-        self.commit(alone, put, move |_| {
+        self.commit(alone, put, move |groups| {
             info!(keyspace = keyspace_id, %rate, "service limit set");
-            limits.lock().set(keyspace_id, rate);
+            groups.service_limits.set(keyspace_id, rate);
         })
         .await
     }
 
     /// Counts what a client has spent. Returns false if the group does not exist.
     pub fn consume(&self, id: &GroupId, work: Work, spent: Option<&Consumption>) -> bool {
-        let mut groups = self.groups.lock();
-        let Some(group) = groups.get_mut(id) else { return false };
-        if let Some(spent) = spent.filter(|spent| **spent != Consumption::default()) {
-            group.consumed.add(work, spent);
-            group.recent.add(spent, BootTime::now());
-            if !std::mem::replace(&mut group.is_unsaved, true) {
-                self.unsaved.notify_one();
-            }
-        }
-        true
+        self.groups.lock().consume(id, work, spent, BootTime::now())
     }
 
     /// Counts what a client has spent if it asks for no tokens. TiFlash reports so while its grant trickles.
     pub fn note_spending(&self, id: &GroupId, client: u64, spent: f64) {
         let mut groups = self.groups.lock();
-        let Some(bucket) = groups.get_mut(id).and_then(|group| group.bucket.as_mut()) else { return };
-        bucket.note_spending(client, &id.name, spent);
-        if let Some(bucket) = self.service_limits.lock().bucket(id.keyspace_id) {
-            bucket.note_spending(client, &id.name, spent);
+        if let Some((Group { bucket: Some(bucket), .. }, limit)) = groups.with_limit(id) {
+            for bucket in [bucket].into_iter().chain(limit) {
+                bucket.note_spending(client, &id.name, spent);
+            }
         }
     }
 
-    /// The default group exists in each keyspace from the first request on. Its record is written once it is
-    /// changed.
-    pub async fn begin_keyspace(&self, keyspace_id: u32) -> Result<(), GroupError> {
-        let id = GroupId { keyspace_id, name: DEFAULT_GROUP.to_owned() };
-        if self.groups.lock().get(&id).is_some() {
+    async fn begin_keyspace(&self, keyspace_id: u32) -> Result<(), GroupError> {
+        self.begin_keyspaces([keyspace_id]).await
+    }
+
+    /// Notes a request of these keyspaces, and reads the groups of those that are not in memory. Call it before
+    /// [`Self::consume`] and [`Self::request`].
+    ///
+    /// # Errors
+    /// A keyspace does not exist or cannot be read. The others are ready nevertheless.
+    pub async fn begin_keyspaces(&self, ids: impl IntoIterator<Item = u32>) -> Result<(), GroupError> {
+        let now = BootTime::now();
+        let missing: BTreeSet<u32> =
+            ids.into_iter().filter(|id| !self.groups.lock().use_keyspace(*id, now)).collect();
+        if missing.is_empty() {
             return Ok(());
         }
-        if keyspace_id != NO_KEYSPACE_ID {
-            let keys = self.keys.clone();
-            self.kv.off_thread(move |kv| Ok(keyspaces::by_id(kv, &keys, keyspace_id))).await??;
-        }
-        let loaded = id.clone();
-        let group =
-            self.kv.off_thread(move |kv| Group::load(kv, &loaded, default_group(keyspace_id))).await?;
-        let mut groups = self.groups.lock();
-        if groups.get(&id).is_none() {
-            groups.insert(id, group);
+        let (permit, this) = (Arc::clone(&self.reads).acquire_owned().await, self.clone());
+        let read = move |kv: &Kv| {
+            // Held until the disk has responded, even if the caller no longer waits.
+            let _permit = permit;
+            Ok(missing.into_iter().map(|id| this.read_keyspace(kv, id)).fold(Ok(()), Result::and))
+        };
+        self.kv.off_thread(read).await?
+    }
+
+    fn read_keyspace(&self, kv: &Kv, keyspace_id: u32) -> Result<(), GroupError> {
+        // Another request may have read it while this one was waiting.
+        if !self.groups.lock().use_keyspace(keyspace_id, BootTime::now()) {
+            let stored = StoredKeyspace::read(kv, &self.keys, keyspace_id)?;
+            self.groups.lock().add_keyspace(keyspace_id, stored, BootTime::now());
         }
         Ok(())
+    }
+
+    /// Call it while other changes are excluded. The first call of a leader term counts the stored groups.
+    async fn check_room(&self, id: &GroupId, settings: &ResourceGroup) -> Result<(), GroupError> {
+        if self.groups.lock().bytes.is_none() {
+            let count = |kv: &Kv| {
+                let mut bytes = 0;
+                stored::visit_all(kv, |id, settings| bytes += groups::bytes(&id, &settings)).map(|()| bytes)
+            };
+            let bytes = self.kv.off_thread(count).await?;
+            self.groups.lock().bytes = Some(bytes);
+        }
+        self.groups.lock().check_room(id, settings)
     }
 
     /// The configuration of the clients' resource control, as they read it.
@@ -394,7 +408,6 @@ impl From<KeyspaceError> for GroupError {
 impl Group {
     fn new(settings: ResourceGroup) -> Self {
         let bucket = group::limits(&settings).map(|limits| TokenBucket::new(limits, BootTime::now()));
-        let settings = ResourceGroup { ru_stats: None, ..settings };
         Self {
             settings,
             bucket,
@@ -402,13 +415,13 @@ impl Group {
             consumed: Consumed::default(),
             recent: RecentSeconds::default(),
             is_unsaved: false,
+            spent_at: None,
+            saved_at: None,
         }
     }
 
-    /// A group with the consumption that earlier leaders have saved. Blocks on the disk.
-    fn load(kv: &Kv, id: &GroupId, settings: ResourceGroup) -> Result<Self, KvError> {
-        let consumed = kv.get(&id.state_key())?.map(|record| Consumed::from_record(&record.value));
-        Ok(Self { consumed: consumed.unwrap_or_default(), ..Self::new(settings) })
+    fn is_active(&self, now: BootTime) -> bool {
+        self.spent_at.is_some_and(|spent_at| now.since(spent_at) < IDLE_AFTER)
     }
 
     fn replace_settings(&mut self, settings: ResourceGroup) {
@@ -423,12 +436,41 @@ impl Group {
         self.settings = settings;
     }
 
-    fn view(&self) -> GroupView {
+    fn view(&self, now: BootTime) -> GroupView {
         GroupView {
             settings: self.settings.clone(),
             tokens: self.bucket.as_ref().filter(|_| self.is_used).map(TokenBucket::tokens),
             consumed: self.consumed,
-            peak: self.recent.peak(BootTime::now()),
+            peak: self.recent.peak(now),
+            is_active: self.is_active(now),
         }
+    }
+}
+
+#[cfg(test)]
+mod testing {
+    use super::*;
+
+    pub fn at(second: u64) -> BootTime {
+        BootTime(0) + Duration::from_secs(second)
+    }
+
+    pub fn default_of(keyspace_id: u32) -> GroupId {
+        GroupId { keyspace_id, name: DEFAULT_GROUP.into() }
+    }
+
+    pub fn with_keyspaces(ids: impl IntoIterator<Item = u32>) -> Groups {
+        let mut groups = Groups::default();
+        for id in ids {
+            let default = [(default_of(id), Box::new(Group::new(default_group(id))))];
+            groups.add_keyspace(id, StoredKeyspace { groups: default.into(), service_limit: None }, at(0));
+        }
+        groups
+    }
+
+    /// Spends one request unit in the default group.
+    pub fn spend(groups: &mut Groups, keyspace_id: u32, now: BootTime) {
+        let spent = Consumption { r_r_u: 1.0, ..Consumption::default() };
+        assert!(groups.consume(&default_of(keyspace_id), Work::Transactions, Some(&spent), now));
     }
 }

@@ -26,11 +26,11 @@ const COLD_START: &str = "cold_start_1m_ms";
 
 const MEMBERS: usize = 3;
 /// Timeout that is longer than any start of a member and any transfer of Regions.
-const LIMIT: Duration = Duration::from_secs(300);
+pub const LIMIT: Duration = Duration::from_secs(300);
 /// A Regions file that did not change for this long is completely written.
 const WRITTEN_AFTER: Duration = Duration::from_secs(3);
 /// Pause between two requests to one member.
-const POLL: Duration = Duration::from_millis(5);
+pub const POLL: Duration = Duration::from_millis(5);
 
 /// Measures a group in which all members know all Regions.
 pub async fn measure(plan: &BenchPlan, results: &mut Results) -> Result<()> {
@@ -128,7 +128,7 @@ pub async fn first_response(cluster: &Cluster, cluster_id: u64, wanted: &Region)
 }
 
 /// A member that is asked for Regions, and may be down.
-fn asked(member: &Member, cluster_id: u64) -> BenchedServer {
+pub fn asked(member: &Member, cluster_id: u64) -> BenchedServer {
     let address = member.client_url().trim_start_matches("http://").to_string();
     BenchedServer { address, pid: 0, cluster_id, tls: Tls::default() }
 }

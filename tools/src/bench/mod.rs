@@ -39,6 +39,7 @@ use testkit::usage;
 
 pub use comparison::compare;
 pub use heartbeats::Streams;
+pub use large::Dimensions;
 pub use plan::BenchPlan;
 pub use regions::ClusterSize as Invented;
 use report::{Figure, FigureTarget as Goal, Results};
@@ -89,7 +90,8 @@ async fn of_servers(plan: &BenchPlan) -> Results {
     results.add("pages", plan.in_time(dashboard::figure(plan)).await);
     results.add("TLS", plan.in_time(tls::figures(plan)).await);
     Box::pin(etcd::measure(plan, &mut results)).await;
-    results.add("large cluster", Box::pin(large::figures(plan)).await);
+    let outcome = Box::pin(large::measure(plan, &mut results)).await;
+    results.check("large cluster", outcome);
     results
 }
 

@@ -7,6 +7,8 @@ use anyhow::{Context, Result};
 use testkit::cluster::{Cluster, Setup};
 use testkit::real::Programs;
 
+use super::Dimensions;
+
 const REGIONS: u64 = 1_000_000;
 /// The default size for comparisons with tikv/pd, which needs minutes to load more Regions.
 pub const COMPARED_REGIONS: u64 = 200_000;
@@ -18,6 +20,7 @@ pub struct BenchPlan {
     /// Without it, a load has its own default or `usual_regions`.
     pub(super) regions: Option<u64>,
     pub(super) usual_regions: u64,
+    pub(super) dimensions: Dimensions,
     /// Duration of each measurement that runs for a fixed time.
     pub(super) length: Duration,
     /// Measure only figures whose name contains one of these texts. Empty means all.
@@ -36,6 +39,7 @@ impl BenchPlan {
         BenchPlan {
             regions,
             usual_regions: REGIONS,
+            dimensions: Dimensions::default(),
             length,
             only,
             without: Vec::new(),
@@ -43,6 +47,11 @@ impl BenchPlan {
             server: None,
             is_tikv_pd: false,
         }
+    }
+
+    #[must_use]
+    pub fn with_dimensions(self, dimensions: Dimensions) -> Self {
+        BenchPlan { dimensions, ..self }
     }
 
     pub(super) fn regions(&self) -> u64 {
@@ -61,6 +70,11 @@ impl BenchPlan {
 
     pub(super) fn wants_any(&self, figures: &[&str]) -> bool {
         figures.iter().any(|figure| self.wants(figure))
+    }
+
+    /// The large cluster measures all its figures in one run.
+    pub(super) fn wants_large(&self) -> bool {
+        self.only.iter().any(|only| only.starts_with("large") && self.wants(&format!("{only}_")))
     }
 
     /// Gives up a load that the other server of a comparison does not finish, so that the run continues.
@@ -116,5 +130,8 @@ mod tests {
         assert!(plan(&[]).wants("failover_tso_ms") && plan(&["tso"]).wants("failover_tso_ms"));
         assert!(!plan(&[]).wants("large_tso_p99_ms") && !plan(&["tso"]).wants("large_tso_p99_ms"));
         assert!(plan(&["large"]).wants("large_tso_p99_ms") && !plan(&["large"]).wants("failover_tso_ms"));
+        assert!(plan(&["large"]).wants_large() && plan(&["large_tso"]).wants_large());
+        assert!(!plan(&[]).wants_large() && !plan(&["tso"]).wants_large());
+        assert!(!BenchPlan { without: vec!["large_"], ..plan(&["large"]) }.wants_large());
     }
 }

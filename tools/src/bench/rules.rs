@@ -22,13 +22,15 @@ const SIZES: [(u64, [&str; 2]); 4] = [
     (100_000, ["rules_bundle_100k_ms", "rules_label_100k_ms"]),
 ];
 const CHANGES: u64 = 7;
-pub const TABLES_PER_REQUEST: u64 = 2_000;
+const TABLES_PER_REQUEST: u64 = 2_000;
 pub const FIRST_TABLE: u64 = 100;
 
-const BUNDLES: &str = "/pd/api/v1/config/placement-rule?partial=true";
+pub const BUNDLES: &str = "/pd/api/v1/config/placement-rule?partial=true";
+pub const LABEL_RULE: &str = "/pd/api/v1/config/region-label/rule";
+pub const LABEL_RULES: &str = "/pd/api/v1/config/region-label/rules";
 
 #[derive(Clone, Copy)]
-pub enum Change {
+enum Change {
     Bundle,
     Label,
 }
@@ -62,25 +64,25 @@ async fn median_ms(address: &str, change: Change, tables: u64) -> Result<f64> {
 
 /// Gives the tables with these numbers a bundle and a label rule. They have every second ID, which leaves
 /// room for changes.
-pub async fn fill(address: &str, numbers: Range<u64>) -> Result<()> {
+async fn fill(address: &str, numbers: Range<u64>) -> Result<()> {
     let client = ApiClient::new(address);
     for first in numbers.clone().step_by(TABLES_PER_REQUEST as usize) {
         let tables =
             (first..numbers.end.min(first + TABLES_PER_REQUEST)).map(|number| FIRST_TABLE + 2 * number);
         client.send(Method::POST, BUNDLES, tables.clone().map(bundle).collect::<Value>().to_string()).await?;
         let labels = json!({"sets": tables.map(label_rule).collect::<Value>()});
-        client.send(Method::PATCH, "/pd/api/v1/config/region-label/rules", labels.to_string()).await?;
+        client.send(Method::PATCH, LABEL_RULES, labels.to_string()).await?;
     }
     Ok(())
 }
 
 impl Change {
     /// Changes the table that follows the one with this number in [`fill`].
-    pub async fn send(self, client: &ApiClient, number: u64) -> Result<()> {
+    async fn send(self, client: &ApiClient, number: u64) -> Result<()> {
         let table = FIRST_TABLE + 2 * number + 1;
         let (path, body) = match self {
             Change::Bundle => (BUNDLES, json!([bundle(table)])),
-            Change::Label => ("/pd/api/v1/config/region-label/rule", label_rule(table)),
+            Change::Label => (LABEL_RULE, label_rule(table)),
         };
         client.send(Method::POST, path, body.to_string()).await
     }
@@ -102,6 +104,6 @@ fn label_rule(table: u64) -> Value {
     })
 }
 
-fn key(table: u64) -> String {
+pub fn key(table: u64) -> String {
     hex::encode(Table { keyspace: None, id: table.cast_signed() }.start_key())
 }

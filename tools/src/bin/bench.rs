@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::Parser;
 use testkit::real::Programs;
-use tools::bench::{self, BenchPlan};
+use tools::bench::{self, BenchPlan, Dimensions};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -15,7 +15,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct BenchFlags {
     /// Number of Regions in the simulated cluster. The default is 1 million, but 200,000 for `call_`, for
-    /// `rules_` and beside tikv/pd, and 10 million for `large_`.
+    /// `rules_` and beside tikv/pd. The large cluster has one for each table and two for each keyspace.
     #[arg(long, value_parser = clap::value_parser!(u64).range(10..))]
     regions: Option<u64>,
     /// Seconds of each measurement that runs for a fixed time.
@@ -39,13 +39,16 @@ struct BenchFlags {
     /// has installed.
     #[arg(long, value_name = "DIR", value_parser = Programs::at)]
     real: Option<Programs>,
+    #[command(flatten)]
+    dimensions: Dimensions,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let flags = BenchFlags::parse();
     let length = Duration::from_secs(flags.seconds);
-    let plan = BenchPlan::new(flags.regions, length, flags.only, flags.real);
+    let plan =
+        BenchPlan::new(flags.regions, length, flags.only, flags.real).with_dimensions(flags.dimensions);
     if let Some(other) = &flags.beside {
         return bench::compare(&plan, other, flags.runs, flags.write).await;
     }

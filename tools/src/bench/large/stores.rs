@@ -1,94 +1,147 @@
-//! Stores that report at TiKV's default rates and follow the leader. They ignore PD's commands.
+//! Stores that report as TiKV does and follow the leader. They ignore PD's commands.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::Result;
-use pd_client::{Client, HeartbeatSender};
-use tokio::runtime::Runtime;
-use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use anyhow::{Context, Result, anyhow, bail};
+use pd_client::{Client, HeartbeatEvent, HeartbeatEvents, HeartbeatSender};
+use proto::metapb::{Store, StoreLabel};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 
-use super::layout::Layout;
+use super::layout::{Layout, ZONES, scattered};
+use super::load::{Load, Running};
 use crate::bench::heartbeats::{STORE_HEARTBEAT, store_stats};
 use crate::bench::regions::ClusterSize;
 
-pub const REGION_HEARTBEAT: Duration = Duration::from_secs(60);
-/// The first round creates the Regions, and takes this many times as long. Three members that each add 10
-/// million Regions in a minute need more than two cores. The measurements begin after that round.
-const FIRST_ROUND_SLOWER: u64 = 3;
-/// A store reports a part of its Regions at each tick.
-const TICK: Duration = Duration::from_secs(1);
+/// The stores take turns, so each heartbeat travels alone unless more are due in one tick than there are
+/// stores.
+const TICK: Duration = Duration::from_millis(1);
+/// Stores that fall behind catch up with the heartbeats of at most this many seconds.
+const BACKLOG_S: f64 = 1.0;
 
 /// The stores stop when this is dropped.
 pub struct Stores {
-    _running: oneshot::Receiver<()>,
+    per_s: watch::Sender<f64>,
+    _running: Running,
 }
 
 impl Stores {
-    /// The stores get threads of their own, so that the measured clients do not queue behind their tasks.
-    pub async fn start(endpoints: Vec<String>, layout: Layout) -> Result<Stores> {
-        let (started, has_started) = oneshot::channel();
-        let threads = spawn_blocking(move || {
-            Runtime::new()?.block_on(async {
-                let mut clients = Vec::new();
-                for _ in 0..layout.size.stores {
-                    clients.push(Client::connect(&endpoints).await?);
-                }
-                for (id, client) in (1..).zip(clients) {
-                    tokio::spawn(run(client, layout, id));
-                }
-                let (mut stop, running) = oneshot::channel();
-                let _ = started.send(running);
-                stop.closed().await;
-                anyhow::Ok(())
-            })
+    /// Returns once all have connected. They report no Regions yet.
+    pub async fn start(load: &Load, endpoints: Vec<String>, layout: Layout) -> Result<Stores> {
+        let ((per_s, rate), (started, has_started)) = (watch::channel(0.0), oneshot::channel());
+        let running = load.spawn(move |load| async move {
+            let mut senders = Vec::new();
+            for id in 1..=layout.size.stores {
+                let client = Client::connect(&endpoints).await?;
+                client.put_store(with_labels(layout.size.store(id)?)).await?;
+                let (sender, mut events) = client.region_heartbeats();
+                while !matches!(events.next().await, Some(HeartbeatEvent::Opened(_)) | None) {}
+                tokio::spawn(report_store(load.clone(), client, layout.size, id));
+                tokio::spawn(read_responses(load.clone(), events));
+                senders.push(sender);
+            }
+            let _ = started.send(());
+            report_regions(&senders, layout, rate).await
         });
-        let running = has_started.await;
-        if running.is_err() {
-            threads.await??;
-        }
-        Ok(Stores { _running: running? })
+        has_started.await.context("the stores have not started")?;
+        Ok(Stores { per_s, _running: running })
+    }
+
+    /// Sets the rate of Region heartbeats, for all stores together.
+    pub fn report(&self, per_s: f64) {
+        self.per_s.send_replace(per_s);
     }
 }
 
-async fn run(client: Client, layout: Layout, id: u64) {
-    let (sender, mut events) = client.region_heartbeats();
-    let report_store = async {
-        let mut ticks = ticks(STORE_HEARTBEAT, layout, id);
-        loop {
-            ticks.tick().await;
-            if let Err(error) = client.store_heartbeat(store_stats(layout.size, id)).await {
-                eprintln!("a heartbeat of store {id} has failed: {error}");
-            }
-        }
-    };
-    let ignore_commands = async { while events.next().await.is_some() {} };
-    tokio::join!(report_store, report_regions(sender, layout, id), ignore_commands);
+/// Every store satisfies every policy of the tables.
+fn with_labels(store: Store) -> Store {
+    let labels = [
+        ("zone", format!("z{}", store.id % ZONES)),
+        ("host", format!("h{}", store.id)),
+        ("disk", "ssd".into()),
+    ];
+    Store { labels: labels.map(|(key, value)| StoreLabel { key: key.into(), value }).into(), ..store }
 }
 
-async fn report_regions(sender: HeartbeatSender, layout: Layout, id: u64) {
-    let (size, mut ticks) = (layout.size, ticks(TICK, layout, id));
-    let led = (size.regions - id) / size.stores + 1;
-    let per_tick = led.div_ceil(REGION_HEARTBEAT.as_secs() / TICK.as_secs());
-    let mut next = 0;
+async fn report_store(load: Load, client: Client, size: ClusterSize, id: u64) {
+    let first = Instant::now() + STORE_HEARTBEAT.mul_f64(id as f64 / size.stores as f64);
+    let mut ticks = interval_at(first, STORE_HEARTBEAT);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
-        for _ in 0..if next < led { per_tick.div_ceil(FIRST_ROUND_SLOWER) } else { per_tick } {
-            let i = id - 1 + next % led * size.stores;
-            let heartbeat = ClusterSize::heartbeat_of(layout.region(i), next / led);
-            if sender.send(heartbeat).await.is_err() {
-                break;
-            }
-            next += 1;
+        if let Err(error) = client.store_heartbeat(store_stats(size, id)).await {
+            load.failed("store heartbeats", &error.into());
         }
     }
 }
 
-/// The ticks of the stores are spread over the period. A store that falls behind does not catch up.
-fn ticks(period: Duration, layout: Layout, id: u64) -> Interval {
-    let mut ticks =
-        interval_at(Instant::now() + period.mul_f64(id as f64 / layout.size.stores as f64), period);
+async fn read_responses(load: Load, mut events: HeartbeatEvents) {
+    while let Some(event) = events.next().await {
+        let error = match event {
+            HeartbeatEvent::Opened(_) => None,
+            HeartbeatEvent::Answer(response) => response.header.and_then(|it| it.error).map(|it| it.message),
+            HeartbeatEvent::Lost(why) => Some(why),
+        };
+        if let Some(error) = error {
+            load.failed("Region heartbeats", &anyhow!(error));
+        }
+    }
+}
+
+async fn report_regions(
+    senders: &[HeartbeatSender],
+    layout: Layout,
+    mut rate: watch::Receiver<f64>,
+) -> Result<Infallible> {
+    let (mut ticks, mut due, mut last) = (interval(TICK), 0.0, Instant::now());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticks
+    for (sent, i) in (0..).zip(order(layout.size)) {
+        while due < 1.0 {
+            let per_s = *rate.borrow_and_update();
+            if per_s == 0.0 {
+                rate.changed().await?;
+                last = Instant::now();
+            }
+            ticks.tick().await;
+            let now = Instant::now();
+            due += per_s * (now - last).as_secs_f64().min(BACKLOG_S);
+            last = now;
+        }
+        due -= 1.0;
+        let heartbeat = ClusterSize::heartbeat_of(layout.region(i), sent / layout.size.regions);
+        // Without a stream, the heartbeat is lost, as in TiKV. `read_responses` has noted that.
+        let _ = senders[(i % layout.size.stores) as usize].send(heartbeat).await;
+    }
+    bail!("there are no Regions")
+}
+
+/// The Regions in the order in which they report, round after round. Store `i % stores` leads Region `i`.
+fn order(size: ClusterSize) -> impl Iterator<Item = u64> {
+    let ClusterSize { regions, stores, .. } = size;
+    let rows = regions.div_ceil(stores);
+    // Each store begins elsewhere in the key space.
+    let turn = move |row| {
+        (0..stores).zip(scattered(rows)).map(move |(store, shift)| (row + shift) % rows * stores + store)
+    };
+    scattered(rows).flat_map(turn).filter(move |i| *i < regions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_round_reports_every_region_once_and_out_of_key_order() {
+        for (regions, stores) in [(1_000, 3), (1_200, 12), (1_201, 12)] {
+            let mut order = order(ClusterSize { regions, stores, empty_stores: 0 });
+            for _ in 0..2 {
+                let mut round: Vec<u64> = order.by_ref().take(regions as usize).collect();
+                let close = round.windows(2).filter(|pair| pair[0].abs_diff(pair[1]) < stores).count();
+                assert_eq!(close, 0, "{regions} Regions");
+                round.sort_unstable();
+                assert!(round.into_iter().eq(0..regions), "{regions} Regions");
+            }
+        }
+    }
 }

@@ -186,7 +186,8 @@ impl Probe {
     /// Returns the period from a request to its response.
     pub async fn request(&mut self) -> Result<Range<Instant>> {
         let began = Instant::now();
-        self.requests.send(self.request.clone()).await?;
+        // If the stream has ended, its last response says why.
+        let _ = self.requests.send(self.request.clone()).await;
         self.responses.message().await?.context("the stream of timestamps ended")?;
         Ok(began..Instant::now())
     }

@@ -23,6 +23,7 @@ use crate::bench::report::FigureTarget as Goal;
 const TIMESTAMPS: Caller = Caller::new("timestamps", 3);
 const LOOKUPS: Caller = Caller::new("lookups", 3);
 const DDL: Caller = Caller::new("rule changes", 30);
+const MEMBERS_CHANGED: &str = "the PD members have changed";
 /// Pauses between two requests of a client.
 const READ_PAUSE: Duration = Duration::from_millis(1);
 const DDL_PAUSE: Duration = Duration::from_millis(200);
@@ -104,15 +105,21 @@ impl Clients {
 }
 
 async fn timestamps(load: &Load, latencies: &Latencies) -> Result<Infallible> {
-    let mut open = None;
+    let mut open: Option<Probe> = None;
     loop {
         let request = async |leader: &BenchedServer| {
-            let mut probe = match open.take() {
-                Some(probe) => probe,
-                None => Probe::open(leader).await?,
-            };
-            probe.request().await?;
-            open = Some(probe);
+            if let Some(mut probe) = open.take() {
+                match probe.request().await {
+                    Ok(_) => open = Some(probe),
+                    // The leader ends the stream on purpose, so that its clients read the members.
+                    Err(error) if error.to_string().contains(MEMBERS_CHANGED) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            if open.is_none() {
+                // This also waits for a timestamp.
+                open = Some(Box::pin(Probe::open(leader)).await?);
+            }
             Ok(())
         };
         latencies.time(load.repeat(TIMESTAMPS, request)).await?;

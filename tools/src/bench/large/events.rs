@@ -13,6 +13,7 @@ use testkit::usage;
 use tokio::time::{sleep, timeout};
 
 use super::members::{self, GB};
+use super::observers::Observers;
 use super::{Run, tenants};
 use crate::bench::heartbeats::STORE_HEARTBEAT;
 use crate::bench::known_regions::{self, LIMIT, POLL};
@@ -24,7 +25,17 @@ use crate::bench::report::FigureTarget as Goal;
 const NOTICED_WITHIN: Duration = STORE_HEARTBEAT;
 const READY_POLL: Duration = Duration::from_millis(20);
 
-pub async fn failover(run: &mut Run<'_>, leader: usize) -> Result<()> {
+pub async fn all(run: &mut Run<'_>, leader: usize, observers: &mut Observers) -> Result<()> {
+    // A scrape may fail until the member is ready again.
+    let url = run.cluster.members()[leader].client_url();
+    observers.stop_scraping(&url);
+    failover(run, leader).await?;
+    restart(run, leader).await?;
+    observers.scrape(url, Duration::ZERO);
+    join(run).await
+}
+
+async fn failover(run: &mut Run<'_>, leader: usize) -> Result<()> {
     run.progress.say("the leader is killed");
     run.load.set_failover(true);
     let (cluster_id, killed) = (run.load.cluster_id(), Instant::now());
@@ -59,7 +70,7 @@ async fn first_tokens(cluster: &Cluster, cluster_id: u64, keyspace: u32) -> Resu
     timeout(LIMIT, asking).await.map(drop).context("no member grants tokens")
 }
 
-pub async fn restart(run: &mut Run<'_>, index: usize) -> Result<()> {
+async fn restart(run: &mut Run<'_>, index: usize) -> Result<()> {
     run.progress.say("the killed member restarts");
     let began = Instant::now();
     run.cluster.member(index).start()?;
@@ -71,7 +82,7 @@ pub async fn restart(run: &mut Run<'_>, index: usize) -> Result<()> {
     Ok(())
 }
 
-pub async fn join(run: &mut Run<'_>) -> Result<()> {
+async fn join(run: &mut Run<'_>) -> Result<()> {
     run.progress.say("a new member joins");
     let index = run.cluster.prepare_joining_member("pd-new", &run.cluster.endpoints())?;
     run.plan.use_server(&mut run.cluster);

@@ -29,6 +29,9 @@ const CREATORS: usize = 128;
 const GROUPS_PER_REQUEST: u32 = 1_000;
 const GROUP_REQUESTS: usize = 4;
 const TABLES_PER_REQUEST: u64 = 10_000;
+/// The long steps print their progress this often.
+const KEYSPACES_PER_LINE: u32 = 20_000;
+const TABLES_PER_LINE: u64 = 20 * TABLES_PER_REQUEST;
 
 #[derive(Clone, Copy)]
 enum Step {
@@ -64,7 +67,7 @@ pub async fn all(run: &mut Run<'_>, stores: &Stores) -> Result<()> {
         let began = Instant::now();
         match step {
             Step::Regions => regions(run, stores).await?,
-            Step::Keyspaces => keyspaces(&run.load, layout.keyspaces).await?,
+            Step::Keyspaces => keyspaces(run).await?,
             Step::Groups => groups(&run.load, layout.keyspaces).await?,
             Step::Rules(rule) => rules(run, rule).await?,
         }
@@ -113,10 +116,14 @@ async fn regions(run: &mut Run<'_>, stores: &Stores) -> Result<()> {
         .await
 }
 
-async fn keyspaces(load: &Load, count: u32) -> Result<()> {
-    let client = ApiClient::new("");
-    let create = async |id| {
-        load.repeat(FILL, async |leader| tenants::create_keyspace(&client.at(&leader.address), id).await)
+async fn keyspaces(run: &Run<'_>) -> Result<()> {
+    let (client, count) = (ApiClient::new(""), run.layout.keyspaces);
+    let create = async |id: u32| {
+        if id < count && id.is_multiple_of(KEYSPACES_PER_LINE) {
+            run.progress.say(format_args!("{id} of {count} keyspaces"));
+        }
+        run.load
+            .repeat(FILL, async |leader| tenants::create_keyspace(&client.at(&leader.address), id).await)
             .await
     };
     stream::iter(1..=count).map(Ok).try_for_each_concurrent(CREATORS, &create).await
@@ -139,7 +146,7 @@ async fn rules(run: &Run<'_>, rule: Rule) -> Result<()> {
         run.load
             .repeat(FILL, async |leader| rule.set_all(&ApiClient::new(&leader.address), first..end).await)
             .await?;
-        if end < tables && end.is_multiple_of(20 * TABLES_PER_REQUEST) {
+        if end < tables && end.is_multiple_of(TABLES_PER_LINE) {
             run.progress.say(format_args!("{end} of {tables} tables"));
         }
     }

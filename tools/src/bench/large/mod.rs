@@ -105,12 +105,9 @@ async fn phases(run: &mut Run<'_>) -> Result<()> {
 
     let (killed, events_began) = (run.cluster.wait_for_pd_leader().await?, Instant::now());
     let killed_peak = members::take_peaks(&run.cluster)?.into_iter().fold(0.0, f64::max);
-    observers.stop_scraping(&run.cluster.members()[killed].client_url());
-    events::failover(run, killed).await?;
-    events::restart(run, killed).await?;
-    observers.scrape(run.cluster.members()[killed].client_url(), Duration::ZERO);
-    events::join(run).await?;
+    let outcome = events::all(run, killed, &mut observers).await;
     clients.report_events(&mut run.progress, began, events_began)?;
+    outcome?;
 
     let at_end = Counts::of_all(&run.cluster).await?;
     let lapses = at_end.iter().chain([&at_kill[killed]]).map(|counts| counts.lease_lapses).sum();

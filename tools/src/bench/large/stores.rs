@@ -120,10 +120,8 @@ async fn report_regions(
 fn order(size: ClusterSize) -> impl Iterator<Item = u64> {
     let ClusterSize { regions, stores, .. } = size;
     let rows = regions.div_ceil(stores);
-    // Each store begins elsewhere in the key space.
-    let turn = move |row| {
-        (0..stores).zip(scattered(rows)).map(move |(store, shift)| (row + shift) % rows * stores + store)
-    };
+    // Each store begins at an unrelated key, so that neighbouring Regions do not report at about the same time.
+    let turn = move |row| (0..stores).map(move |store| (row + store * store * 7_919) % rows * stores + store);
     scattered(rows).flat_map(turn).filter(move |i| *i < regions)
 }
 
@@ -133,14 +131,15 @@ mod tests {
 
     #[test]
     fn each_round_reports_every_region_once_and_out_of_key_order() {
-        for (regions, stores) in [(1_000, 3), (1_200, 12), (1_201, 12)] {
+        for (regions, stores) in [(10_000, 3), (12_000, 12), (12_001, 12)] {
             let mut order = order(ClusterSize { regions, stores, empty_stores: 0 });
             for _ in 0..2 {
-                let mut round: Vec<u64> = order.by_ref().take(regions as usize).collect();
-                let close = round.windows(2).filter(|pair| pair[0].abs_diff(pair[1]) < stores).count();
-                assert_eq!(close, 0, "{regions} Regions");
+                let mut round: Vec<(u64, u64)> = order.by_ref().take(regions as usize).zip(0..).collect();
                 round.sort_unstable();
-                assert!(round.into_iter().eq(0..regions), "{regions} Regions");
+                assert!(round.iter().map(|(region, _)| *region).eq(0..regions), "{regions} Regions");
+                let close =
+                    round.windows(2).filter(|pair| pair[0].1.abs_diff(pair[1].1) < 2 * stores).count();
+                assert!(close < round.len() / 5, "{close} of {regions} Regions report with their neighbour");
             }
         }
     }

@@ -7,6 +7,7 @@ mod pauses;
 mod recorder;
 mod records;
 mod recovery;
+mod rules;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;

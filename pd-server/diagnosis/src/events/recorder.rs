@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::checks::OpenChecks;
+use super::rules::RuleEvents;
 use super::{KEPT_MS, key, pauses, records, recovery};
 use crate::health::{HealthMonitor, Pauses};
 
@@ -56,6 +57,7 @@ struct Position {
     /// The operators that have ended in that minute, by cause.
     operators: BTreeMap<String, OperatorCounts>,
     pauses: Pauses,
+    rules: RuleEvents,
 }
 
 /// The position stores these counts as a pair of numbers.
@@ -214,9 +216,10 @@ impl Recorder {
     }
 
     async fn changed_records(&self, position: &mut Position) -> Result<Vec<Event>, KvError> {
-        let (events, revision) = records::since(&self.session, Revision(position.revision)).await?;
+        let (mut changes, revision) = records::since(&self.session, Revision(position.revision)).await?;
         position.revision = revision.0;
-        Ok(events)
+        changes.events.extend(position.rules.of_round(changes.rules, self.session.now_ms()));
+        Ok(changes.events)
     }
 
     /// Adds an event if there are new pauses. Returns the value of `paused_until` once it is stored.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::{Event, EventKind, Hold};
-use input::number_text::{count, duration};
+use input::number_text::duration;
 use pd_cluster::{HOLDS_RECORD, LeaderSession, changed_store_fields, decode_holds, labels_text, store_names};
 use pd_kv::keys::{CLUSTER_ID, Keys};
 use pd_kv::state::{self, KeyRange, Kv, KvError, Revision, readable_name, record_changes};
@@ -18,8 +18,6 @@ use crate::health::mutes;
 const PARTS_MAX: usize = 64;
 const CHANGES_MAX: usize = 100;
 const PART_BYTES_MAX: usize = 1 << 20;
-/// TiDB changes rules with its tables, so all of one round share an event, which names this many.
-const RULES_NAMED_MAX: usize = 3;
 const SCHEDULERS: &str = "schedulers-v2";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,8 +52,16 @@ impl Record {
     }
 }
 
-/// The events after a revision, and the revision up to which they reach.
-pub async fn since(session: &LeaderSession, after: Revision) -> Result<(Vec<Event>, Revision), KvError> {
+/// What the history after a revision shows.
+#[derive(Default)]
+pub struct Changes {
+    pub events: Vec<Event>,
+    /// A text for each changed rule.
+    pub rules: Vec<String>,
+}
+
+/// The changes after a revision, and the revision up to which they reach.
+pub async fn since(session: &LeaderSession, after: Revision) -> Result<(Changes, Revision), KvError> {
     let (kv, root) = (session.kv(), session.keys.root());
     let newest = kv.revision();
     // A recovery or a switch copies the records of another group, which are no changes. It ends with this key.
@@ -75,7 +81,7 @@ pub async fn since(session: &LeaderSession, after: Revision) -> Result<(Vec<Even
     }
     let (reached, keys) = (Revision(watch.next_revision().0 - 1), session.keys.clone());
     if changes.is_empty() {
-        return Ok((Vec::new(), reached));
+        return Ok((Changes::default(), reached));
     }
     let now_ms = session.now_ms();
     Ok((kv.off_thread(move |kv| describe(kv, &keys, changes, now_ms)).await?, reached))
@@ -86,7 +92,7 @@ fn describe(
     keys: &Keys,
     changes: Vec<(Record, String, state::Event)>,
     now_ms: u64,
-) -> Result<Vec<Event>, KvError> {
+) -> Result<Changes, KvError> {
     let (mut events, mut rules) = (Vec::new(), Vec::new());
     for (record, name, change) in changes {
         let after = (change.kind == state::EventKind::Put).then_some(&change.kv.value[..]);
@@ -122,12 +128,7 @@ fn describe(
             Record::Rule => {}
         }
     }
-    if !rules.is_empty() {
-        let others = rules.drain(RULES_NAMED_MAX.min(rules.len())..).count() as u64;
-        rules.extend((others > 0).then(|| count(others, "further change") + " of rules"));
-        events.push(event(EventKind::Config, &rules.join("; ")));
-    }
-    Ok(events)
+    Ok(Changes { events, rules })
 }
 
 fn decoded<T: Message + Default>(value: Option<&[u8]>) -> Option<T> {

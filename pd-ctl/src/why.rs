@@ -20,6 +20,15 @@ pub async fn read<T: DeserializeOwned>(session: &Session, path: String) -> Resul
     read_response(session, &ApiRequest::get(path)).await
 }
 
+/// Like [`read`], for a list that takes PD up to 20 s, because it reads every Region.
+pub async fn read_list<T: DeserializeOwned>(session: &Session, path: String) -> Result<(String, T), Failure> {
+    read_response(
+        session,
+        &ApiRequest { timeout: Some(std::time::Duration::from_secs(25)), ..ApiRequest::get(path) },
+    )
+    .await
+}
+
 /// Like [`read`], for any request.
 pub async fn read_response<T: DeserializeOwned>(
     session: &Session,

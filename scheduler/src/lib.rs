@@ -103,5 +103,5 @@ pub use survey::{
     By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, HeatBand, HeatMeasure,
     KeyMap, LocationLabels, MapRequest, Outage, Outlook, REGION_SILENT_MS, RegionCause, RegionProblem,
     RepairStop, ReportProgress, RuleState, Survey, SurveyInput, SurveyStore, Survives, Unconfirmed,
-    heat_bands, leaderless_ms,
+    UnmetRules, heat_bands, leaderless_ms,
 };

@@ -113,6 +113,6 @@ function rules(response) {
     );
   });
   const table = rowsTable("rules", "Placement rules of this table", ["Rule", "Covers", "Requires", "State"], body);
-  const note = h("p", { class: "explained" }, h("span", null, "The state applies to all keys of a rule. Checked ", ago(() => response.value?.rules.as_of_ms), "."));
+  const note = h("p", { class: "explained" }, h("span", null, "The state applies to the Regions of this table. Checked ", ago(() => response.value?.rules.as_of_ms), "."));
   return unlessEmpty(rows, panel("Placement rules", table, note));
 }

@@ -22,7 +22,7 @@ pub fn command() -> Command {
 async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     args.at_most(1)?;
     let path = format!("/pd/api/v2/rules?name={}", escaped(args.word(0).unwrap_or_default()));
-    let (json, list): (_, RuleList) = why::read(&session, path).await?;
+    let (json, list): (_, RuleList) = why::read_list(&session, path).await?;
     let met = if list.learning { "unknown, because the new leader is waiting for reports" } else { "met" };
     let row = |rule: &RuleRow| {
         [&rule.name, &rule.covers, &rule.requires, rule.problem.as_deref().unwrap_or(met)]

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{KeyRange, Kv, KvError, Revision};
 use pd_kv::term::Term;
-use pd_limits::{Budget, Bursts};
+use pd_limits::{Bursts, Limits, SharedPasses};
 use pd_member::pd::Pd;
 use pd_member::region_sync::Loan;
 use pd_records::config::ReplicatedConfig;
@@ -68,8 +68,10 @@ pub struct Cluster {
     pub(crate) holds: Holds,
     pub(crate) growth: Mutex<Growth>,
     pub(crate) tally: Arc<Mutex<OperatorTally>>,
-    /// The budget for the leader's own scans of all Regions.
-    pub(crate) region_passes: Budget,
+    /// For the leader's own passes over all Regions.
+    pub(crate) limits: Arc<Limits>,
+    /// Predictions of a loss, by the lost stores, each with its time in ms since 1970.
+    pub(crate) losses: SharedPasses<Vec<u64>, (scheduler::StoreLoss, u64)>,
     pub(crate) metrics: Arc<Metrics>,
     _over: DropGuard,
 }
@@ -193,7 +195,8 @@ impl Cluster {
             holds,
             growth: Mutex::new(growth),
             tally,
-            region_passes: pd.limits.region_passes.clone(),
+            limits: Arc::clone(&pd.limits),
+            losses: SharedPasses::default(),
             heartbeats,
             heartbeat_bursts: Bursts::of_runtime(),
             region_summaries: Arc::new(Mutex::new(RegionSummaries::new(regions.reported().clone()))),

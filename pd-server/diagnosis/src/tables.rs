@@ -1,7 +1,7 @@
 //! The names of TiDB's tables. PD asks the status port of a TiDB for those that somebody is looking at, and
-//! shows their numbers if none responds. [`list`] ranks the tables, and [`why`] explains one.
+//! shows their numbers if none responds. `list` ranks the tables, and [`why`] explains one.
 
-pub mod list;
+mod list;
 mod sum;
 #[cfg(test)]
 mod tests;
@@ -21,6 +21,8 @@ use input::key_text::{Style, Table, index_of};
 use parking_lot::Mutex;
 use pd_kv::redaction::user_data;
 use pd_kv::state::Kv;
+use pd_kv::term::Term;
+use pd_limits::SharedPasses;
 use serde::Deserialize;
 use tls::{Connector, Protocol, Tls};
 use tokio::time::timeout;
@@ -61,6 +63,7 @@ struct Shared {
     known: Mutex<BTreeMap<Table, Known>>,
     /// Held while names are requested.
     turn: Arc<tokio::sync::Mutex<()>>,
+    lists: SharedPasses<Term, api::TableList>,
 }
 
 /// The names of a table, if TiDB has any, with the time at which they expire.
@@ -276,7 +279,8 @@ impl TableNames {
         let client =
             Client::builder(TokioExecutor::new()).build(tls.connector(Protocol::Http1, REQUEST_TIMEOUT));
         let scheme = if tls.is_on() { "https" } else { "http" };
-        Self(Arc::new(Shared { kv, client, scheme, known: Mutex::default(), turn: Arc::default() }))
+        let (known, turn, lists) = Default::default();
+        Self(Arc::new(Shared { kv, client, scheme, known, turn, lists }))
     }
 
     /// The names of the tables of these keys. If there are too many, the first ones get theirs.

@@ -9,6 +9,7 @@ pub mod connection;
 mod long_text;
 mod low_priority;
 mod member;
+mod passes;
 mod rate_limiter;
 mod side_runtime;
 #[cfg(test)]
@@ -22,6 +23,7 @@ pub use self::call_limits::{CallLimit, CallLimited, CallLimits, CallPermit};
 pub use self::client::{ClientConnection, ClientLimited};
 pub use self::long_text::cut;
 pub use self::member::Limits;
+pub use self::passes::{Pass, Passes, SharedPasses};
 pub use self::side_runtime::SideRuntime;
 
 /// Keeps one client from using up all connections. It is generous because a proxy puts many clients on one

@@ -11,7 +11,7 @@ use crate::client::Addresses;
 use crate::low_priority::LowPriority;
 use crate::rate_limiter::RateLimiter;
 use crate::{
-    BODY_BYTES_MAX, Budget, CALLS_MAX, ClientLimited, INCOMPLETE_BYTES_MAX, RATE_WAIT_MAX,
+    BODY_BYTES_MAX, Budget, CALLS_MAX, ClientLimited, INCOMPLETE_BYTES_MAX, Passes, RATE_WAIT_MAX,
     READ_REQUESTS_PER_CPU_MAX, RESPONSE_BYTES_MAX, RULES_BODY_BYTES_MAX, UNREAD_BYTES_MAX, permits,
 };
 
@@ -90,7 +90,7 @@ limits! {
     /// Threads that read long ranges. A thousand stores may ask concurrently, and timestamps need the CPUs
     /// too.
     long_reads: Budget::of_permits("long-reads", 4),
-    /// Passes that count or rank many Regions. Streamed lists have a budget of their own.
+    /// Passes over many Regions, rules or events. Streamed lists have a budget of their own.
     region_passes: Budget::of_permits("region-passes", 4),
     /// Questions to the planner: enough for a few people, and too few to delay heartbeats.
     questions: Budget::of_permits("questions", 8),
@@ -137,6 +137,11 @@ impl Limits {
     /// it stay on it.
     pub fn low_priority(&self) -> Handle {
         self.low_priority.handle()
+    }
+
+    /// Runs the passes of one request.
+    pub fn passes(&self) -> Passes {
+        Passes::new(self.region_passes.clone(), self.low_priority())
     }
 
     /// Waits until `requests` more requests are within the rate of all readers. Other clients do not wait.

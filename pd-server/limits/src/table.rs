@@ -67,11 +67,11 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
 
         ("requests for the web page's files, lists and streams", Any, Total(&limits.page_requests), "wait until they time out"),
         ("other requests under `/pd/api/v2` and `/dashboard`", Any, Total(&limits.v2_requests), "wait until they time out"),
-        ("duration of a read under `/pd/api/v2`, except forecasts and `ok-to-stop`", Any, Time(QUICK_REQUEST_MAX), "`BUSY`"),
+        ("duration of a read under `/pd/api/v2`, except forecasts, `ok-to-stop`, `rules` and `tables`", Any, Time(QUICK_REQUEST_MAX), "`BUSY`"),
         ("duration of a write under `/pd/api/v2`", Any, Time(SLOW_REQUEST_MAX), "`BUSY`"),
 
         ("reads of long key ranges", Any, Total(&limits.long_reads), "wait"),
-        ("passes over many Regions", Any, Total(&limits.region_passes), "wait"),
+        ("passes over many Regions, rules or events", Any, Total(&limits.region_passes), "wait"),
         ("requests for `why`, `loss` and `map`", Any, Total(&limits.questions), "`BUSY`"),
         ("forecasts", Any, Total(&limits.forecasts), "`BUSY`"),
         ("planning time of a forecast", Any, Time(FORECAST_PLANNING_MAX), "it shows the first moves"),

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::{ClusterChange, ForecastInput};
 use crate::cluster::{SchedulerName, Store, Stores};
 use crate::config::{Config, SchedulerSettings};
-use crate::index::RegionReader;
+use crate::index::{RegionReader, RegionRef};
 use crate::model::{
     NodeState, Peer, PeerRole, Rate, RegionReport, RegionView, StoreId, StoreLimit, StoreMeta, StoreState,
     Time,
@@ -24,10 +24,14 @@ const OPERATORS_MAX: usize = 4;
 
 /// A planner with the same stores, settings and Regions, and with the change. It has no operators. The lost
 /// stores are still there, but lead no Region that has a majority without them.
-pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Result<Planner, Refusal> {
+pub(super) fn planner_after(
+    input: &ForecastInput,
+    change: &ClusterChange,
+    should_copy: impl FnMut() -> bool,
+) -> Result<Planner, Refusal> {
     let config = unhindered(change.config.as_ref().unwrap_or(&input.config));
     let stores = stores_after(input, change)?;
-    let (regions, last_id) = regions_without(&input.regions, &change.lost);
+    let (regions, last_id) = regions_without(&input.regions, &change.lost, should_copy);
     let mut planner = Planner::with_regions(config, 0, Time(0), regions);
     let ids = IdRange { first: last_id.saturating_add(1), count: u64::MAX - last_id };
     planner.handle_ids(Time(0), ids);
@@ -125,16 +129,21 @@ fn usual_capacity(stores: &Stores) -> u64 {
 
 /// A copy of the Regions, and the highest ID of a Region or peer. Like any reader, it does not disturb the
 /// planner.
-fn regions_without(reader: &RegionReader, lost: &[StoreId]) -> (RegionIndex, u64) {
+fn regions_without(
+    reader: &RegionReader,
+    lost: &[StoreId],
+    mut should_copy: impl FnMut() -> bool,
+) -> (RegionIndex, u64) {
     let mut loader = RegionLoader::new(Time(0), reader.len());
     let mut last_id = 0_u64;
-    reader.for_each_region(|region| {
+    let mut copy = |region: RegionRef<'_>| {
         let report = RegionReport { queries: region.queries(), ..settled(region.view(), lost) };
         last_id =
             report.meta.peers.iter().map(|peer| peer.id.0).fold(last_id.max(report.meta.id.0), u64::max);
         // The planner has accepted the same Region, so this does not fail.
         let _ = loader.push(&report);
-    });
+    };
+    reader.batches().take_while(|_| should_copy()).for_each(|batch| batch.regions().for_each(&mut copy));
     (loader.finish(), last_id)
 }
 

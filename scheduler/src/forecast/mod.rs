@@ -185,10 +185,22 @@ impl ForecastInput {
     pub fn forecast(
         &self,
         change: &ClusterChange,
+        should_continue: impl FnMut() -> bool,
+    ) -> Result<Forecast, Refusal> {
+        self.forecast_while(change, || true, should_continue)
+    }
+
+    /// Like [`Self::forecast`], but it also calls `should_copy` before it copies each page of Regions. Once
+    /// that returns false, the result is of no use.
+    pub fn forecast_while(
+        &self,
+        change: &ClusterChange,
+        should_copy: impl FnMut() -> bool,
         mut should_continue: impl FnMut() -> bool,
     ) -> Result<Forecast, Refusal> {
         let config = change.config.as_ref().unwrap_or(&self.config);
-        let mut trial = Trial::new(copy::planner_after(self, change)?, self.now, config, &change.lost);
+        let mut trial =
+            Trial::new(copy::planner_after(self, change, should_copy)?, self.now, config, &change.lost);
         trial.moving.clone_from(&self.moving);
         trial.counts_learners = change.rules.is_some() || self.config.halt_scheduling;
         let ids: Vec<StoreId> = trial.cluster().stores.iter().map(|store| store.meta.id).collect();

@@ -162,7 +162,7 @@ impl RegionBatch<'_> {
 
 /// Identifies the ranges, epochs, peers and leaders on a page, but not its counters. The weak reference keeps
 /// a new page from getting the same address, without keeping the data of the old one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct PageVersion(Weak<Page>);
 
 /// For callers that keep a result for each page, so that they can skip the pages that have not changed.

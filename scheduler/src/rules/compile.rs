@@ -51,8 +51,7 @@ impl Span for RankedRule {
 
 impl RankedRule {
     /// The rules of a key apply in this order.
-    #[must_use]
-    pub fn rank(&self) -> (i64, &str, i64, &str) {
+    fn rank(&self) -> (i64, &str, i64, &str) {
         (self.group_index, &self.rule.name.group_id, self.rule.index, &self.rule.name.id)
     }
 }
@@ -122,20 +121,33 @@ impl PlacementRules {
     /// All rules, in the order in which they apply.
     #[must_use]
     pub fn rules(&self) -> Vec<PlacementRule> {
-        let mut all: Vec<&RankedRule> = self.ranked().collect();
-        all.sort_by_key(|ranked| ranked.rank());
-        all.into_iter().map(|ranked| ranked.rule.to_rule()).collect()
+        self.first_rules(usize::MAX, |_, _| true)
     }
 
-    /// All rules, in the order of their start keys.
-    pub fn ranked(&self) -> impl Iterator<Item = &RankedRule> {
-        self.segments.spans()
+    /// The first `limit` rules whose group and ID `is_wanted` accepts, in the order in which they apply.
+    pub fn first_rules(
+        &self,
+        limit: usize,
+        mut is_wanted: impl FnMut(&str, &str) -> bool,
+    ) -> Vec<PlacementRule> {
+        let mut first = BTreeMap::new();
+        for ranked in self.segments.spans().filter(|it| is_wanted(&it.rule.name.group_id, &it.rule.name.id)) {
+            let rank = ranked.rank();
+            if first.len() < limit || first.last_key_value().is_some_and(|(last, _)| rank < *last) {
+                first.insert(rank, &ranked.rule);
+            }
+            if first.len() > limit {
+                first.pop_last();
+            }
+        }
+        first.into_values().map(|rule| rule.to_rule()).collect()
     }
 
     /// The groups of the rules that have an index or an override.
     #[must_use]
     pub fn groups(&self) -> Vec<RuleGroup> {
-        let special = self.ranked().filter(|ranked| ranked.group_index != 0 || ranked.group_overrides);
+        let special =
+            self.segments.spans().filter(|ranked| ranked.group_index != 0 || ranked.group_overrides);
         let by_id: BTreeMap<&String, &RankedRule> = special.map(|it| (&it.rule.name.group_id, it)).collect();
         let group = |(id, of): (&String, &RankedRule)| RuleGroup {
             id: id.clone(),

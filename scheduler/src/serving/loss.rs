@@ -37,10 +37,10 @@ pub struct StoreLoss {
 }
 
 impl Serving {
-    #[must_use]
-    pub fn loss_of(&self, stores: &BTreeSet<StoreId>) -> StoreLoss {
+    /// Once `should_continue` returns false, the result is incomplete.
+    pub fn loss_of(&self, stores: &BTreeSet<StoreId>, should_continue: impl FnMut() -> bool) -> StoreLoss {
         let (mut loss, mut others) = (StoreLoss::default(), Vec::new());
-        self.visit(Some(stores), |region| {
+        self.visit(Some(stores), should_continue, |region| {
             let (needs, gone) = (self.needs(&region), region.that(|it| stores.contains(&it.peer.store)));
             let unreached = region.that(|it| it.absence() == Some(Absence::Unreached));
             let left = region.that(|it| !it.has_failed() && !it.is_unlisted) - unreached - gone;

@@ -153,15 +153,24 @@ impl Serving {
     }
 
     /// Visits the Regions with a replica on one of these stores, or else all. Returns the number of Regions
-    /// and key ranges that have not been reported to this planner.
-    fn visit(&self, on: Option<&BTreeSet<StoreId>>, mut visit: impl FnMut(Replicas<'_>)) -> u64 {
+    /// and key ranges that have not been reported to this planner. `should_continue` is called before each
+    /// page. Once it returns false, the remaining keys count as one such range.
+    fn visit(
+        &self,
+        on: Option<&BTreeSet<StoreId>>,
+        mut should_continue: impl FnMut() -> bool,
+        mut visit: impl FnMut(Replicas<'_>),
+    ) -> u64 {
         let is_wanted = |it: &RegionRef<'_>| on.is_none_or(|on| it.stores().any(|id| on.contains(&id)));
         let mut unknown = 0;
         for batch in self.reader.batches() {
-            for (entry, list) in batch.entries().zip(batch.rule_lists(&self.rules)) {
+            if !should_continue() {
+                return unknown + 1;
+            }
+            for entry in batch.entries() {
                 unknown += u64::from(entry.is_none_or(|region| self.is_unheard(&region)));
                 if let Some(region) = entry.filter(is_wanted) {
-                    visit(self.replicas(&region, self.rules.list(list)));
+                    visit(self.replicas(&region, self.rules.list(self.rules.list_of(&region))));
                 }
             }
         }

@@ -51,17 +51,21 @@ impl Serving {
         let broken: BTreeSet<(StoreId, StoreId)> =
             partition.links.iter().flat_map(|link| [(link.from, link.to), (link.to, link.from)]).collect();
         let runs = |replica: &Replica<'_>| replica.health().problem().is_none();
-        self.visit(Some(&stores), |region| {
-            let (needs, running) = (self.needs(&region), region.that(runs));
-            let can_lead = |candidate: &Replica<'_>| {
-                let reached = region.that(|it| !broken.contains(&(candidate.peer.store, it.peer.store)));
-                runs(candidate)
-                    && is_copy(candidate.peer)
-                    && needs.are_met(Purpose::Quorum, running & reached)
-            };
-            let is_split = needs.are_met(Purpose::Quorum, running) && !region.all.iter().any(can_lead);
-            partition.without_quorum += u64::from(is_split);
-        });
+        self.visit(
+            Some(&stores),
+            || true,
+            |region| {
+                let (needs, running) = (self.needs(&region), region.that(runs));
+                let can_lead = |candidate: &Replica<'_>| {
+                    let reached = region.that(|it| !broken.contains(&(candidate.peer.store, it.peer.store)));
+                    runs(candidate)
+                        && is_copy(candidate.peer)
+                        && needs.are_met(Purpose::Quorum, running & reached)
+                };
+                let is_split = needs.are_met(Purpose::Quorum, running) && !region.all.iter().any(can_lead);
+                partition.without_quorum += u64::from(is_split);
+            },
+        );
         partition
     }
 }

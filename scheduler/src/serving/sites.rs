@@ -90,7 +90,7 @@ impl Serving {
         let can_repair = dr.iter().any(|id| self.stores[id].status.health.sends_heartbeats());
 
         let mut census = SiteCensus { primary, ..SiteCensus::default() };
-        self.visit(None, |region| self.count(&region, sites, timeout_ms, can_repair, &mut census));
+        self.visit(None, || true, |region| self.count(&region, sites, timeout_ms, can_repair, &mut census));
         let holes = self.reader.batches().map(|batch| batch.holes().count() as u64).sum::<u64>();
         SiteCensus { unproven: census.unproven + holes, silent: census.silent + holes, holes, ..census }
     }

@@ -60,11 +60,16 @@ impl StopVerdict {
 }
 
 impl Serving {
-    /// Checks the stop of `stores`, and proposes a batch of at most `batch_max` of them.
-    #[must_use]
-    pub fn check_stop(&self, stores: &BTreeSet<StoreId>, batch_max: usize) -> StopVerdict {
+    /// Checks the stop of `stores`, and proposes a batch of at most `batch_max` of them. Once
+    /// `should_continue` returns false, the check ends, and the stop is not safe.
+    pub fn check_stop(
+        &self,
+        stores: &BTreeSet<StoreId>,
+        batch_max: usize,
+        should_continue: impl FnMut() -> bool,
+    ) -> StopVerdict {
         let (mut verdict, mut limits) = (StopVerdict::default(), BTreeSet::new());
-        verdict.unknown = self.visit(Some(stores), |mut region| {
+        verdict.unknown = self.visit(Some(stores), should_continue, |mut region| {
             let mut unmet = self.needs_during_step(&mut region);
             let absence = |replica: &Replica<'_>| self.absence_without(stores, replica, &region);
             let chosen = region.that(|it| stores.contains(&it.peer.store));

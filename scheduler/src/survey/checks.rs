@@ -158,7 +158,7 @@ fn has_cause(findings: &[Finding], cause: RegionCause) -> bool {
 }
 
 /// For findings without a start time: when the survey first saw them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct FirstSeen {
     conditions: BTreeMap<Condition, Time>,
     /// By the first key of each listed hole.

@@ -24,6 +24,8 @@ mod survey_input;
 mod tests;
 mod unhealthy_regions;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 pub use checks::FindingKind;
@@ -36,7 +38,7 @@ pub use key_map::{By, Cell, CellTrouble, KeyMap, MapRequest};
 pub use location_labels::LocationLabels;
 pub use outlook::Outlook;
 pub use progress::ReportProgress;
-pub use rule_states::RuleState;
+pub use rule_states::{RuleState, UnmetRules};
 pub(crate) use silent::check_leader;
 pub use silent::{REGION_SILENT_MS, leaderless_ms};
 pub(crate) use survey_input::OPERATORS_MAX;
@@ -48,17 +50,17 @@ use crate::model::RegionId;
 use checks::FirstSeen;
 use finding::SUBJECTS_MAX;
 use sums::{PageChecker, PageSum};
-use unhealthy_regions::UnhealthyRegions;
 
 /// Number of refreshes in which the totals of all unchanged pages are read again, a part at each refresh.
 /// Sizes and traffic change with each heartbeat, which comes once a minute.
 const TURNS: usize = 32;
 
-#[derive(Debug)]
+/// A copy shares the data of the pages. So readers can keep one survey while a copy of it is refreshed.
+#[derive(Clone, Debug)]
 pub struct Survey {
     reader: RegionReader,
     /// In key order.
-    pages: Vec<PageSum>,
+    pages: Vec<Arc<PageSum>>,
     /// The index in `pages` for each page number. [`NOWHERE`] if no page has the number.
     places: Vec<u32>,
     input: SurveyInput,
@@ -118,10 +120,10 @@ impl Survey {
         self.input = input;
 
         let mut unhealthy_peers = self.reader.unhealthy_by_page();
-        let mut before: Vec<Option<PageSum>> =
+        let mut before: Vec<Option<Arc<PageSum>>> =
             std::mem::take(&mut self.pages).into_iter().map(Some).collect();
         let places = std::mem::take(&mut self.places);
-        let mut pages: Vec<PageSum> = Vec::with_capacity(before.len());
+        let mut pages: Vec<Arc<PageSum>> = Vec::with_capacity(before.len());
         let mut undated = Vec::new();
         let mut left = Vec::new();
         self.holes = Vec::new();
@@ -144,18 +146,18 @@ impl Survey {
                     sum
                 }
                 known => {
-                    let checked = checker.page(&batch, &unhealthy, known.as_ref());
+                    let checked = checker.page(&batch, &unhealthy, known.as_deref());
                     undated.extend(checker.undated.iter().map(|&place| Undated {
                         region: checked.problems.region(place),
                         page: pages.len(),
                         place,
                     }));
-                    left.extend(known.map(|sum| sum.problems).filter(|was| was.len() > checker.still));
-                    checked
+                    left.extend(known.filter(|was| was.problems.len() > checker.still));
+                    Arc::new(checked)
                 }
             };
             if pages.len() % TURNS == self.turn || !sum.silent.regions.is_empty() {
-                checker.count(&mut sum, &batch);
+                checker.count(Arc::make_mut(&mut sum), &batch);
             }
 
             self.hole_count += u64::from(sum.holes);
@@ -175,7 +177,7 @@ impl Survey {
         }
 
         self.turn = (self.turn + 1) % TURNS;
-        left.extend(before.into_iter().flatten().map(|sum| sum.problems));
+        left.extend(before.into_iter().flatten());
         date(&mut pages, undated, &left);
         self.pages = pages;
         self.places = new_places;
@@ -198,8 +200,12 @@ impl Survey {
 
     /// The data of the batch's page, if the page has not changed since the last refresh.
     fn known(&self, batch: &RegionBatch<'_>) -> Option<&PageSum> {
-        let sum = self.pages.get(*self.places.get(batch.page_no().0 as usize)? as usize)?;
-        batch.has_version(&sum.version).then_some(sum)
+        self.last_known(batch).filter(|sum| batch.has_version(&sum.version))
+    }
+
+    /// The data that the page with the batch's number had at the last refresh.
+    fn last_known(&self, batch: &RegionBatch<'_>) -> Option<&PageSum> {
+        Some(self.pages.get(*self.places.get(batch.page_no().0 as usize)? as usize)?)
     }
 
     /// Learning ends when every key has a Region and every store has sent a heartbeat, or after a time limit.
@@ -236,17 +242,17 @@ fn list_crowded(listed: &mut Vec<RegionId>, batch: &RegionBatch<'_>, input: &Sur
     }
 }
 
-/// Regions with a problem keep its start time when their page is split or merged. `left` has the problems of
+/// Regions with a problem keep its start time when their page is split or merged. `left` has the
 /// pages that were removed or lost some of their problems.
-fn date(pages: &mut [PageSum], mut undated: Vec<Undated>, left: &[UnhealthyRegions]) {
+fn date(pages: &mut [Arc<PageSum>], mut undated: Vec<Undated>, left: &[Arc<PageSum>]) {
     undated.sort_unstable();
     if undated.is_empty() {
         return;
     }
-    for known in left.iter().flat_map(UnhealthyRegions::known) {
+    for known in left.iter().flat_map(|sum| sum.problems.known()) {
         if let Ok(found) = undated.binary_search_by_key(&known.region, |it| it.region) {
             let Undated { page, place, .. } = undated[found];
-            pages[page].problems.date(place, &known);
+            Arc::make_mut(&mut pages[page]).problems.date(place, &known);
         }
     }
 }

@@ -45,7 +45,7 @@ impl Totals {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct PageSum {
     pub version: PageVersion,
     unhealthy_hash: u64,

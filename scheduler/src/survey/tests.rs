@@ -8,6 +8,7 @@ mod loss;
 mod map;
 mod new_term;
 mod regions;
+mod rules;
 mod serving;
 mod silent;
 mod stops;
@@ -16,7 +17,7 @@ mod stores;
 use super::*;
 use crate::index::report;
 use crate::model::{NodeState, RegionReport, StoreId, StoreMeta, StoreProblem, StoreStats, Time};
-use crate::{Config, Planner};
+use crate::{Config, KeyRange, Planner};
 
 /// A planner with its survey. Time passes only when a test says so.
 struct Scene {
@@ -91,6 +92,10 @@ impl Scene {
         let health = self.survey.health();
         assert!(health.findings.iter().all(|f| f.count > 0), "what counts 0 is no problem: {health:#?}");
         health
+    }
+
+    fn unmet_rules(&self) -> UnmetRules {
+        self.survey.unmet_rules(&[KeyRange::default()], usize::MAX, |_, _| true, || true)
     }
 
     fn only(&mut self) -> Finding {

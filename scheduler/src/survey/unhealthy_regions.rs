@@ -42,7 +42,7 @@ pub(super) struct SameProblem {
     pub kib: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct UnhealthyRegions {
     regions: Vec<UnhealthyRegion>,
     groups: Vec<SameProblem>,

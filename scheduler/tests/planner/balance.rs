@@ -31,7 +31,10 @@ fn stays_quiet(cluster: &mut SimCluster) {
 
 fn raises_no_alarm(cluster: &SimCluster, survey: &mut Survey) {
     survey.refresh(cluster.planner.survey_input(cluster.now));
-    let (findings, unmet) = (survey.health().findings, survey.unmet_rules());
+    let (findings, unmet) = (
+        survey.health().findings,
+        survey.unmet_rules(&[scheduler::KeyRange::default()], 1, |_, _| true, || true).first,
+    );
     assert!(findings.is_empty() && unmet.is_empty(), "at {:?}: {findings:?} {unmet:?}", cluster.now);
 }
 

@@ -36,7 +36,8 @@ async fn show(session: Session, args: Args) -> Result<CommandOutput, Failure> {
             return Err(Failure::typed("--keyspace needs the name or ID of a table\n".to_owned()));
         }
         (None, None) => {
-            let (json, list): (_, TableList) = why::read(&session, "/pd/api/v2/tables".to_owned()).await?;
+            let (json, list): (_, TableList) =
+                why::read_list(&session, "/pd/api/v2/tables".to_owned()).await?;
             (json, of_list(&list))
         }
     };

@@ -1,10 +1,10 @@
 //! Runs forecasts, one at a time. A forecast, which `scheduler` computes, shows the moves that a change would
 //! cause.
 
-use std::sync::Arc;
+use std::cell::RefCell;
 use std::time::Instant;
 
-use pd_limits::{Budget, FORECAST_PLANNING_MAX};
+use pd_limits::{Budget, FORECAST_PLANNING_MAX, Pass, Passes};
 use scheduler::{ClusterChange, Forecast, Refusal};
 
 use crate::Cluster;
@@ -19,32 +19,29 @@ pub enum ForecastError {
     Refused(#[from] Refusal),
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("the planning ended early: {0}")]
-    Failed(#[from] tokio::task::JoinError),
+    #[error("the planning ended early; the leader's log has the details")]
+    Failed,
 }
 
 impl Cluster {
-    /// Forecasts the planner's moves after `change`. The forecast runs on its own thread and reads the
-    /// published Regions. So the owner only has to copy its stores.
+    /// Forecasts the planner's moves after `change`. The forecast is a pass over the published
+    /// Regions. So the owner only has to copy its stores.
     pub async fn forecast(
         &self,
         change: ClusterChange,
         forecasts: &Budget,
+        passes: Passes,
     ) -> Result<Forecast, ForecastError> {
         let permit = forecasts.try_take(1).map_err(|_| ForecastError::Busy)?;
         let input = self.plan(|planner, now| planner.forecast_input(now)).await?;
-        // The planning ends when this future is dropped, so that an interrupted forecast does not block the
-        // next one.
-        let waiting = Arc::new(());
-        let caller = Arc::downgrade(&waiting);
-        let plan = move || {
-            let _permit = permit;
-            let mut deadline = None;
-            input.forecast(&change, || {
+        let plan = move |pass: &mut Pass| {
+            let (_permit, pass, mut deadline) = (permit, RefCell::new(pass), None);
+            let is_awaited = || pass.borrow_mut().should_continue();
+            input.forecast_while(&change, is_awaited, || {
                 let now = Instant::now();
-                caller.strong_count() > 0 && now < *deadline.get_or_insert(now + FORECAST_PLANNING_MAX)
+                is_awaited() && now < *deadline.get_or_insert(now + FORECAST_PLANNING_MAX)
             })
         };
-        Ok(tokio::task::spawn_blocking(plan).await??)
+        Ok(passes.run(plan).await.ok_or(ForecastError::Failed)??)
     }
 }

@@ -251,7 +251,7 @@ impl Cluster {
             }
             true
         };
-        scan.visit_remaining(self.regions().reported(), &self.region_passes, visit).await;
+        scan.visit_remaining(self.regions().reported(), &self.limits.region_passes, visit).await;
         lost
     }
 

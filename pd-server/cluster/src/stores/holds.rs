@@ -203,7 +203,7 @@ impl Cluster {
                 // elsewhere.
                 return self.save_holds(&session, Some(holds)).await;
             }
-            safe(self.check_stop(&selector, &stores, None).await?)?;
+            safe(self.check_stop(&selector, &stores, None, self.limits.passes()).await?)?;
             // Operators went on during that check. From here on they respect the hold, so the second check
             // stays true.
             let (planned, clock) = (holds_of(&holds), Arc::clone(&self.wall));
@@ -211,9 +211,9 @@ impl Cluster {
                 apply(planner, now, &planned, clock.record_ms());
                 planner.serving(now)
             });
-            let is_safe = safe(
-                self.judge_stop(reserve.await?.with_sites(self.sites()), &selector, &stores, None).await?,
-            );
+            let serving = reserve.await?.with_sites(self.sites());
+            let is_safe =
+                safe(self.judge_stop(serving, &selector, &stores, None, self.limits.passes()).await?);
             let saved = self.save_holds(&session, if is_safe.is_ok() { Some(holds) } else { None }).await;
             is_safe.and(saved)
         })

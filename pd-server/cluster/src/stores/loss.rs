@@ -3,22 +3,27 @@
 use std::collections::BTreeSet;
 
 use input::number_text::count;
+use pd_kv::wall_clock::now_ms;
+use pd_limits::Passes;
 use scheduler::{DrState, StoreId, StoreLoss};
 
 use crate::{CallError, Cluster, store_names};
 
 impl Cluster {
-    /// Reads all Regions, on a thread that may block.
-    pub async fn loss(&self, stores: &[u64]) -> Result<(StoreLoss, String), CallError> {
+    /// Reads all Regions. Also returns the time of the numbers in ms since 1970, because callers share them.
+    pub async fn loss(&self, stores: &[u64], passes: &Passes) -> Result<(StoreLoss, String, u64), CallError> {
         let (serving, gone) = (self.serving().await?, stores.iter().copied().map(StoreId).collect());
-        let loss = tokio::task::spawn_blocking(move || serving.loss_of(&gone)).await;
-        let loss = loss.map_err(|_| CallError::Over)?;
+        let as_of_ms = now_ms();
+        let read = |passes: Passes| {
+            passes.run(move |pass| (serving.loss_of(&gone, || pass.should_continue()), as_of_ms))
+        };
+        let (loss, as_of_ms) = self.losses.get(passes, stores.to_vec(), read).await.ok_or(CallError::Over)?;
         let members = self.hosts().check(stores, &BTreeSet::new());
         let members =
             members.map(|lost| format!("; without the hosts, PD loses its quorum, because {}", lost.reason));
         let lag = self.dr_lag().filter(|_| loss.only_in_dr > 0);
         let effect = effect(&loss) + &lag.unwrap_or_default() + &members.unwrap_or_default();
-        Ok((loss, effect))
+        Ok((loss, effect, as_of_ms))
     }
 
     /// DR's replicas can look healthy although they lack acknowledged writes.

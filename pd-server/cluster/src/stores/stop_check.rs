@@ -2,6 +2,7 @@
 
 use api::{Step, StopCheck};
 use input::number_text::count;
+use pd_limits::Passes;
 use scheduler::{Absence, EndangeredRegion, Purpose, Serving, StopVerdict, StoreId};
 
 use super::selector::{names_place, of_ids, store_names};
@@ -19,25 +20,28 @@ impl Cluster {
         selector: &str,
         stores: &[u64],
         batch_max: Option<usize>,
+        passes: Passes,
     ) -> Result<StopCheck, CallError> {
-        self.judge_stop(self.serving().await?, selector, stores, batch_max).await
+        self.judge_stop(self.serving().await?, selector, stores, batch_max, passes).await
     }
 
-    /// Reads all Regions, on a thread that may block.
+    /// Reads all Regions. Callers share no pass, because a promise must not rest on facts from before its
+    /// request.
     pub(super) async fn judge_stop(
         &self,
         input: Serving,
         selector: &str,
         stores: &[u64],
         batch_max: Option<usize>,
+        passes: Passes,
     ) -> Result<StopCheck, CallError> {
         let was_changing = self.is_dr_state_changing();
         let unreached = self.reach().probe(input.working_stores().collect()).await;
         let (input, chosen) =
             (input.with_unreached(unreached), stores.iter().copied().map(StoreId).collect());
-        let verdict =
-            tokio::task::spawn_blocking(move || input.check_stop(&chosen, batch_max.unwrap_or(0))).await;
-        let mut verdict = verdict.map_err(|_| CallError::Over)?;
+        let verdict = passes
+            .run(move |pass| input.check_stop(&chosen, batch_max.unwrap_or(0), || pass.should_continue()));
+        let mut verdict = verdict.await.ok_or(CallError::Over)?;
 
         let hosts = self.hosts();
         let held = self.holds.in_force().into_iter().flat_map(|hold| hold.stores).collect();

@@ -16,6 +16,7 @@ use api::{Event, EventKind};
 use bytes::Bytes;
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, Kv, KvError};
+use pd_limits::{Pass, Passes};
 
 pub use self::recorder::record;
 
@@ -40,13 +41,19 @@ pub struct EventQuery {
 
 /// The newest matching events that this member has, oldest first, and whether there are more. Sums of
 /// operators are left out first.
-pub async fn list(kv: &Kv, keys: &Keys, query: EventQuery) -> Result<(Vec<Event>, bool), KvError> {
+pub async fn list(
+    kv: &Kv,
+    keys: &Keys,
+    passes: Passes,
+    query: EventQuery,
+) -> Result<(Vec<Event>, bool), KvError> {
     let range = KeyRange::between(key(keys, query.since_ms), key(keys, query.until_ms.max(query.since_ms)));
     let matches = move |event: &Event| {
         (query.with_operators || event.kind != EventKind::Operators)
             && (query.stores.is_empty() || event.stores.iter().any(|store| query.stores.contains(store)))
     };
-    kv.off_thread(move |kv| {
+    let kv = kv.clone();
+    let read = move |pass: &mut Pass| {
         let (mut others, mut operators, mut has_more) = (VecDeque::new(), VecDeque::new(), false);
         kv.visit(&range, kv.revision(), |record| {
             for event in
@@ -62,13 +69,16 @@ pub async fn list(kv: &Kv, keys: &Keys, query: EventQuery) -> Result<(Vec<Event>
                     operators.pop_front().or_else(|| others.pop_front());
                 }
             }
-            ControlFlow::Continue(())
+            if pass.should_continue() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         let mut events: Vec<Event> = others.into_iter().chain(operators).collect();
         events.sort_by_key(|event| event.at_ms);
         Ok((events, has_more))
-    })
-    .await
+    };
+    passes
+        .run(read)
+        .await
+        .unwrap_or_else(|| Err(KvError::Storage("the read of events ended early".to_owned())))
 }
 
 /// Appends an event in place of the earlier waves of the same start or end of an outage. The waves are

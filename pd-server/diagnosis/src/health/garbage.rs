@@ -9,6 +9,7 @@ use input::number_text::duration;
 use parking_lot::Mutex;
 use pd_kv::keys::Keys;
 use pd_kv::state::Kv;
+use pd_member::pd::Pd;
 use pd_records::gc::{self, Blocker, GcBarrier, GcError, OldestNeed};
 use pd_records::tso::LOGICAL_BITS;
 
@@ -28,6 +29,8 @@ const CHEAP: Duration = Duration::from_millis(5);
 /// After a longer read, the pause is this many times its excess, up to [`REST_MAX`].
 const REST: u32 = 100;
 const REST_MAX: Duration = Duration::from_secs(60);
+/// After a read that took this long, the next one runs at low priority, and the status does not wait for it.
+const LONG: Duration = Duration::from_millis(100);
 
 /// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
 pub type GcNeed = Result<OldestNeed, String>;
@@ -43,20 +46,26 @@ pub struct GcNeeds {
 struct LastRead {
     need: Option<GcNeed>,
     fresh_until: Instant,
+    was_long: bool,
 }
 
 impl GcNeeds {
     /// `None` if nothing needs old snapshots, or if no read has ended yet.
-    pub async fn oldest(&self, kv: &Kv, cluster_id: u64, now_ms: u64) -> Option<GcNeed> {
-        let is_fresh = self.last.lock().as_ref().is_some_and(|last| Instant::now() < last.fresh_until);
-        if !is_fresh {
-            let needs = self.clone();
+    pub async fn oldest(&self, pd: &Pd, cluster_id: u64, now_ms: u64) -> Option<GcNeed> {
+        let state = |last: &LastRead| (Instant::now() < last.fresh_until, last.was_long);
+        let (is_fresh, was_long) = self.last.lock().as_ref().map(state).unwrap_or_default();
+        if !is_fresh && !self.reading.is_locked() {
+            let (needs, kv) = (self.clone(), pd.kv.clone());
             let read = move |kv: &Kv| {
                 needs.read(kv, cluster_id, now_ms);
                 Ok(())
             };
-            // A read that takes longer goes on, and a later call gets its result.
-            let _ = kv.read_for_display(WAIT_MAX, read).await;
+            if was_long {
+                pd.limits.low_priority().spawn_blocking(move || read(&kv));
+            } else {
+                // A read that takes longer goes on, and a later call gets its result.
+                let _ = kv.read_for_display(WAIT_MAX, read).await;
+            }
         }
         // A result from an earlier leader term can be days old.
         self.last.lock().as_ref().filter(|last| Instant::now() < last.fresh_until + REST_MAX)?.need.clone()
@@ -70,8 +79,9 @@ impl GcNeeds {
             Err(broken @ GcError::Broken { .. }) => Some(Err(broken.to_string())),
             Err(_) => None,
         };
-        let rest = (began.elapsed().saturating_sub(CHEAP) * REST).min(REST_MAX);
-        *self.last.lock() = Some(LastRead { need, fresh_until: Instant::now() + rest });
+        let took = began.elapsed();
+        let fresh_until = Instant::now() + (took.saturating_sub(CHEAP) * REST).min(REST_MAX);
+        *self.last.lock() = Some(LastRead { need, fresh_until, was_long: took >= LONG });
     }
 }
 

@@ -4,15 +4,20 @@ use std::sync::Arc;
 
 use api::StoreLoss;
 use pd_cluster::{LeaderSession, store_names};
-use pd_kv::wall_clock::now_ms;
+use pd_limits::Passes;
 
-use super::{FRESH, HealthMonitor};
+use super::HealthMonitor;
 
 impl HealthMonitor {
     /// Returns `None` if there is no survey in this leader term, as before bootstrap.
-    pub async fn loss(self: &Arc<Self>, session: &Arc<LeaderSession>, stores: &[u64]) -> Option<StoreLoss> {
-        let heard_permille = self.cluster(session, FRESH).await?.health.heard.regions_permille;
-        let (loss, effect) = session.cluster().ok()?.loss(stores).await.ok()?;
+    pub async fn loss(
+        self: &Arc<Self>,
+        session: &Arc<LeaderSession>,
+        passes: &Passes,
+        stores: &[u64],
+    ) -> Option<StoreLoss> {
+        let heard_permille = self.last_survey(session).await?.heard_permille;
+        let (loss, effect, as_of_ms) = session.cluster().ok()?.loss(stores, passes).await.ok()?;
         let unheard = match heard_permille {
             1_000.. => String::new(),
             share => format!("; only {} % of the regions are known so far", share / 10),
@@ -24,7 +29,7 @@ impl HealthMonitor {
             (true, _) => "do not return",
         };
         Some(StoreLoss {
-            as_of_ms: now_ms(),
+            as_of_ms,
             heard_permille,
             store: stores.first().copied().unwrap_or_default(),
             stores: stores.to_vec(),

@@ -52,7 +52,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     };
     // Only a leader that serves looks at the state of GC.
     let served_id = cluster_id.filter(|_| serves);
-    let gc_need = async { monitor.gc_needs.oldest(&pd.kv, served_id?, now_ms()).await };
+    let gc_need = async { monitor.gc_needs.oldest(pd, served_id?, now_ms()).await };
     let (bootstrapped, (), gc_need, standing_safe_point, unconfirmed_barrier, switch) = tokio::join!(
         bootstrapped(monitor, cluster_id),
         asked,

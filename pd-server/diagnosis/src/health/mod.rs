@@ -32,7 +32,7 @@ mod reason;
 mod rejected_stores;
 mod resolved_ts;
 mod risky_settings;
-mod rule_list;
+pub mod rule_list;
 mod schedule_denied;
 mod security;
 mod status;
@@ -49,7 +49,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use api::{Check, Code, Health, Mute, Severity, Subject};
+use api::{Check, Code, Health, Mute, RuleList, Severity, Subject};
 use failed_tombstones::FailedTombstone;
 use input::key_text::Table;
 use parking_lot::Mutex;
@@ -59,6 +59,7 @@ use pd_cluster::{Cluster, LeaderSession, LeaderSessions};
 use pd_kv::keys::Keys;
 use pd_kv::term::Term;
 use pd_kv::wall_clock::now_ms;
+use pd_limits::{Passes, SharedPasses};
 use pd_member::pd::Pd;
 use pd_records::failed_calls::FailedCalls;
 use scheduler::{KeyMap, MapRequest, NodeState, Planner, RegionId, Serving, Survey, SurveyInput};
@@ -89,8 +90,6 @@ const TRANSFER_MAX: Duration = Duration::from_secs(1);
 const TRANSFER_POLL: Duration = Duration::from_millis(20);
 /// How often this member checks whether there is a leader.
 const LOOK: Duration = Duration::from_millis(250);
-/// Most key maps in memory. Each is kept for [`FRESH`], and a web page asks for one or two.
-const MAPS_MAX: usize = 8;
 
 /// Computes the health status, and keeps data between two computations. No caller waits for the planner
 /// longer than `WAIT_MAX`. One task at a time asks the planner, and all callers read its last result.
@@ -111,6 +110,9 @@ pub struct HealthMonitor {
     /// The mutes that were read last.
     mutes: Mutex<Vec<Mute>>,
     gc_needs: garbage::GcNeeds,
+    maps: SharedPasses<(Term, MapRequest), KeyMapResponse>,
+    /// By a part of the rules' names, and their largest number.
+    rule_lists: SharedPasses<(Term, String, usize), RuleList>,
     /// The recorder of events keeps them up to date while this member leads.
     pub(crate) pauses: Mutex<Pauses>,
 }
@@ -118,12 +120,20 @@ pub struct HealthMonitor {
 /// The survey of one leader term.
 struct Surveyed {
     term: Term,
-    survey: Arc<Mutex<Survey>>,
+    /// Never changes, so its readers do not delay the next one.
+    survey: Arc<Survey>,
     part: ClusterPart,
     speeds: Speeds,
     made: Instant,
     took: Duration,
-    maps: Vec<(MapRequest, Arc<KeyMap>)>,
+}
+
+/// A survey with its time and completeness.
+struct LastSurvey {
+    survey: Arc<Survey>,
+    as_of_ms: u64,
+    heard_permille: u16,
+    is_learning: bool,
 }
 
 /// What a survey needs from the owner of the planner.
@@ -186,6 +196,8 @@ impl HealthMonitor {
             turn: Arc::default(),
             mutes: Mutex::default(),
             gc_needs: garbage::GcNeeds::default(),
+            maps: SharedPasses::default(),
+            rule_lists: SharedPasses::default(),
             pauses: Mutex::default(),
         }
     }
@@ -247,20 +259,17 @@ impl HealthMonitor {
         }
     }
 
-    /// Runs `read` on the newest survey, on a thread that may block. `None` if this leader term has none yet.
-    async fn read_survey<T: Send + 'static>(
-        self: &Arc<Self>,
-        session: &Arc<LeaderSession>,
-        read: impl FnOnce(&Survey) -> T + Send + 'static,
-    ) -> Option<(T, ClusterPart)> {
+    /// The newest survey, usually at most `FRESH` old. `None` if this leader term has none yet.
+    async fn last_survey(self: &Arc<Self>, session: &Arc<LeaderSession>) -> Option<LastSurvey> {
         self.wait_for_survey(session, FRESH).await;
-        let (survey, part) = {
-            let surveyed = self.surveyed.lock();
-            let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
-            (Arc::clone(&surveyed.survey), surveyed.part.clone())
-        };
-        let found = tokio::task::spawn_blocking(move || read(&survey.lock())).await;
-        Some((found.map_err(|error| warn!(%error, "cannot read the survey of the cluster")).ok()?, part))
+        let surveyed = self.surveyed.lock();
+        let Surveyed { survey, part, .. } = surveyed.as_ref().filter(|s| s.term == session.term)?;
+        Some(LastSurvey {
+            survey: Arc::clone(survey),
+            as_of_ms: part.wall_ms_at,
+            heard_permille: part.health.heard.regions_permille,
+            is_learning: part.health.learning,
+        })
     }
 
     /// The leader term, if this member may respond as the leader now. Does not wait for that.
@@ -287,7 +296,7 @@ impl HealthMonitor {
             // hangs.
             match self.sessions.current() {
                 Some(session) => drop(self.begin(&session, PAUSE)),
-                None => *self.surveyed.lock() = None,
+                None => self.publish(None),
             }
         }
     }
@@ -338,38 +347,19 @@ impl HealthMonitor {
         self.surveyed.lock().as_ref().filter(|s| s.term == session.term).map(|s| s.part.clone())
     }
 
-    /// A map of a part of the key space, usually at most `FRESH` old. `None` if there is no cluster.
+    /// A map of a part of the key space. `None` if there is no cluster.
     pub async fn key_map(
         self: &Arc<Self>,
         session: &Arc<LeaderSession>,
+        passes: &Passes,
         request: MapRequest,
     ) -> Option<KeyMapResponse> {
-        self.wait_for_survey(session, FRESH).await;
-        let (survey, made, mapped) = {
-            let surveyed = self.surveyed.lock();
-            let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
-            let known = surveyed.maps.iter().find(|(made_for, _)| *made_for == request);
-            let mapped = |map| KeyMapResponse {
-                map,
-                as_of_ms: surveyed.part.wall_ms(surveyed.part.health.at),
-                heard_permille: surveyed.part.health.heard.regions_permille,
-            };
-            if let Some((_, map)) = known {
-                return Some(mapped(Arc::clone(map)));
-            }
-            (Arc::clone(&surveyed.survey), surveyed.made, mapped(Arc::default()))
-        };
-        let asked = request.clone();
-        let map = tokio::task::spawn_blocking(move || survey.lock().key_map(&asked)).await;
-        let map = Arc::new(map.map_err(|error| warn!(%error, "cannot compute the key map")).ok()?);
-        // Caches the map with the survey from which it was made.
-        if let Some(surveyed) = self.surveyed.lock().as_mut().filter(|s| s.made == made) {
-            if surveyed.maps.len() >= MAPS_MAX {
-                surveyed.maps.remove(0);
-            }
-            surveyed.maps.push((request, Arc::clone(&map)));
-        }
-        Some(KeyMapResponse { map, ..mapped })
+        let LastSurvey { survey, as_of_ms, heard_permille, .. } = self.last_survey(session).await?;
+        let key = (session.term, request.clone());
+        // A map reads only the sums of most pages, so it ends soon by itself.
+        let map =
+            move || KeyMapResponse { map: Arc::new(survey.key_map(&request)), as_of_ms, heard_permille };
+        self.maps.get(passes, key, |passes| passes.run(move |_| map())).await
     }
 
     /// Waits up to [`WAIT_MAX`] for a recent survey.
@@ -403,7 +393,7 @@ impl HealthMonitor {
     /// Makes a new survey.
     async fn survey(&self, session: &LeaderSession) {
         let Ok(cluster) = session.cluster() else {
-            *self.surveyed.lock() = None;
+            self.publish(None);
             return;
         };
 
@@ -422,26 +412,28 @@ impl HealthMonitor {
             .as_ref()
             .filter(|s| s.term == session.term)
             .map(|s| (Arc::clone(&s.survey), s.speeds.clone()));
-        let new =
-            || (Arc::new(Mutex::new(Survey::new(cluster.regions().reported().clone()))), Speeds::default());
-        let (survey, mut speeds) = kept.unwrap_or_else(new);
+        let new = || (Arc::new(Survey::new(cluster.regions().reported().clone())), Speeds::default());
+        let (last, mut speeds) = kept.unwrap_or_else(new);
         let work = work.work(&input, &mut speeds);
         let at = input.at;
         let wall_ms_at = now_ms();
 
-        let worked = Arc::clone(&survey);
+        // This is no pass, because the health status must not wait for a permit.
+        let labelled = Arc::clone(&cluster);
         let looked = self.pd.limits.low_priority().spawn_blocking(move || {
-            let mut survey = worked.lock();
-            let began = Instant::now();
+            let (began, mut survey) = (Instant::now(), Survey::clone(&last));
             survey.refresh(input);
-            (survey.health(), serving.partition(), began.elapsed())
+            let (health, partition) = (survey.health(), serving.partition());
+            let part =
+                ClusterPart { health, partition, schedule_denied: schedule_denied::find(&labelled), ..part };
+            (Arc::new(survey), part, began.elapsed())
         });
-        let (health, partition, took) = match looked.await {
+        let (survey, part, took) = match looked.await {
             Ok(result) => result,
             Err(error) => {
                 warn!(%error, "the survey of the cluster failed");
-                // The survey is incomplete, so the next one starts from the beginning.
-                *self.surveyed.lock() = None;
+                // The last survey may be the cause, so the next one starts from the beginning.
+                self.publish(None);
                 return;
             }
         };
@@ -449,13 +441,10 @@ impl HealthMonitor {
         let without_tombstone =
             cluster.stores().table.values().filter_map(|r| FailedTombstone::of(r)).collect();
         let part = ClusterPart {
-            health,
             at,
             wall_ms_at,
             without_tombstone,
             unreached: cluster.reach().reported(),
-            partition,
-            schedule_denied: lasting_denials(&cluster),
             dr_status: cluster.dr_status(),
             is_recovering: cluster.is_recovering(),
             filling: filling_stores::find(&cluster),
@@ -465,8 +454,15 @@ impl HealthMonitor {
             ..part
         };
         let made = Instant::now();
-        *self.surveyed.lock() =
-            Some(Surveyed { term: session.term, survey, part, speeds, made, took, maps: Vec::new() });
+        self.publish(Some(Surveyed { term: session.term, survey, part, speeds, made, took }));
+    }
+
+    /// The former survey may be the last owner of a million rules, so it is freed at low priority.
+    fn publish(&self, surveyed: Option<Surveyed>) {
+        let former = std::mem::replace(&mut *self.surveyed.lock(), surveyed);
+        if former.is_some() {
+            self.pd.limits.low_priority().spawn_blocking(move || drop(former));
+        }
     }
 }
 
@@ -492,17 +488,6 @@ async fn ask_planner(cluster: &Cluster) -> Option<PlannerFacts> {
     let resolved = cluster.min_resolved(connected).await.ok()?;
     facts.part.resolved = resolved.by_store.into_iter().collect();
     Some(facts)
-}
-
-/// The IDs of the label rules that deny scheduling and do not expire. Imports and restores deny it for a
-/// limited time, which needs nobody's attention.
-fn lasting_denials(cluster: &Cluster) -> Vec<String> {
-    let labels = cluster.region_labels();
-    let expires = |id: &str| {
-        labels.set.rule(id).is_some_and(|rule| rule.labels.iter().all(|label| !label.ttl.is_empty()))
-    };
-    let denying = labels.compiled.limiting_rules().into_iter().filter(|rule| !expires(&rule.id));
-    denying.map(|rule| rule.id.to_string()).collect()
 }
 
 #[cfg(test)]

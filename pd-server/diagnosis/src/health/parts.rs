@@ -45,8 +45,7 @@ pub struct ClusterPart {
     /// The version of a store that could not register again, and `cluster-version`.
     pub version_behind: Option<(String, String)>,
     pub partition: scheduler::Partition,
-    /// The IDs of label rules that keep Regions where they are.
-    pub schedule_denied: Vec<String>,
+    pub schedule_denied: Option<super::schedule_denied::Denials>,
     /// The state of DR Auto-Sync, if it is on.
     pub dr_status: Option<Arc<DrStatus>>,
     /// Whether an unsafe recovery runs. It halts scheduling.

@@ -154,7 +154,7 @@ fn add_cluster_checks(found: &mut Vec<Check>, cluster: &ClusterPart, member: &Me
     found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));
 
     maintenance::apply(found, &member.holds, member.as_of_ms);
-    found.extend(schedule_denied::check(&cluster.schedule_denied));
+    found.extend(cluster.schedule_denied.as_ref().map(schedule_denied::check));
     found.extend(cluster.dr_status.iter().flat_map(|it| dr_auto_sync::checks(it, cluster.wall_ms_at)));
 }
 

@@ -59,13 +59,12 @@ fn names(info: &Arc<TableInfo>, asked: &BTreeSet<Table>) -> Names {
 }
 
 fn rows(sums: &TableSums) -> Vec<TableRow> {
-    sums.rows().iter().map(|summed| summed.row(&Names::default())).collect()
+    sums.rows(&sums.leading()).iter().map(|summed| summed.row(&Names::default())).collect()
 }
 
 fn explained(planner: &Planner, info: Arc<TableInfo>) -> WhyTable {
-    let facts = TableFacts::read(info, &planner.reader(), planner.rules(), NOW);
-    assert!(facts.has_rule(&PlacementRule::new("pd", "default", TargetRole::Voter, 3)));
-    assert!(!facts.has_rule(&PlacementRule::new("pd", "other", TargetRole::Voter, 3)));
+    let facts = TableFacts::read(info, &planner.reader(), planner.rules(), NOW, || true);
+    assert_eq!(facts.rules, [PlacementRule::new("pd", "default", TargetRole::Voter, 3).name()]);
     facts.explain(&Names::default(), RuleList::default(), 0)
 }
 
@@ -90,7 +89,7 @@ fn a_table_has_the_same_sums_in_the_list_and_in_its_explanation() {
         (table(112).start_key(), 2),
         (table(114).start_key(), 0),
     ]);
-    let rows = rows(&TableSums::read(planner.reader(), NOW));
+    let rows = rows(&TableSums::read(planner.reader(), NOW, || true));
     let written: Vec<_> = rows.iter().map(|row| (row.id, row.totals.load.written_bytes)).collect();
     assert_eq!(written, [(110, 4 * MIB), (112, 2 * MIB), (114, 0)]);
     assert_eq!(explained(&planner, Arc::new(TableInfo::unknown(table(110)))).table, rows[0]);
@@ -115,7 +114,7 @@ fn many_small_partitions_are_found_and_count_as_one_table() {
     let regions: Vec<_> =
         (1..=300).map(|id| (table(id).start_key(), if id <= 100 { 2 } else { 1 })).collect();
     let (planner, info) = (planner(&regions), orders(500, 101..=300));
-    let mut sums = TableSums::read(planner.reader(), NOW);
+    let mut sums = TableSums::read(planner.reader(), NOW, || true);
     assert_eq!(rows(&sums).len(), 25);
     let named = names(&info, &sums.samples());
     // A cached definition lacks the newest partitions.

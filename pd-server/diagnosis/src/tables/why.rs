@@ -9,7 +9,7 @@ use bytes::Bytes;
 use input::key_text::Table;
 use input::number_text::{bytes, count, grouped};
 use scheduler::{
-    PlacementRule, PlacementRules, RegionCursor, RegionId, RegionReader, RegionRef, StoreId, Time,
+    KeyRange, PlacementRules, RegionCursor, RegionId, RegionReader, RegionRef, RuleName, StoreId, Time,
 };
 
 use super::sum::{Sum, Summed};
@@ -24,8 +24,10 @@ pub struct TableFacts {
     info: Arc<TableInfo>,
     summed: Summed,
     counts: Counts,
-    /// The rules that apply to it, as `group/id`.
-    rules: BTreeSet<String>,
+    /// The keys of the table or its partitions, in key order.
+    pub ranges: Vec<KeyRange>,
+    /// The rules that apply to these keys.
+    pub rules: Vec<RuleName>,
     /// A Region that has the first keys of the table or a partition but starts outside, and its first key.
     foreign: Option<(RegionId, Bytes)>,
 }
@@ -86,20 +88,22 @@ impl Counts {
 }
 
 impl TableFacts {
-    /// Reads all Regions of the table, so it belongs on a low-priority thread.
+    /// Reads all Regions of the table, until `should_continue` returns false.
     pub fn read(
         info: Arc<TableInfo>,
         reader: &RegionReader,
         rules: &PlacementRules,
         now: Time,
+        mut should_continue: impl FnMut() -> bool,
     ) -> TableFacts {
-        let (mut counts, mut applied) = (Counts::default(), BTreeSet::<(&str, &str)>::new());
+        let (mut counts, mut ranges, mut applied) = (Counts::default(), Vec::new(), Vec::new());
         let mut foreign: Option<(RegionId, Bytes)> = None;
         let (mut start, mut end) = (Vec::<u8>::new(), Vec::<u8>::new());
         let ids: BTreeSet<Table> = info.ids().collect();
         for &table in &ids {
             let (first, after) = (table.start_key(), table.end_key());
-            for batch in RegionCursor::new(&first, &after).without_overlaps(&first).batches(reader) {
+            let batches = RegionCursor::new(&first, &after).without_overlaps(&first).batches(reader);
+            for batch in batches.take_while(|_| should_continue()) {
                 for region in batch.regions() {
                     region.copy_start_key(&mut start);
                     region.copy_end_key(&mut end);
@@ -113,14 +117,14 @@ impl TableFacts {
                 let head = reader.region_ref(&first, |region| (region.id(), region.start_key()));
                 foreign =
                     foreign.or(head.filter(|(_, key)| Table::of(key).is_none_or(|it| !ids.contains(&it))));
+                ranges.push(KeyRange { start_key: first.into(), end_key: after.into() });
             }
         }
-        let rules = applied.into_iter().map(|(group, id)| format!("{group}/{id}")).collect();
-        TableFacts { summed: Summed::new(&info, &counts.all, reader), info, counts, rules, foreign }
-    }
-
-    pub fn has_rule(&self, rule: &PlacementRule) -> bool {
-        self.rules.contains(&format!("{}/{}", rule.group_id, rule.id))
+        let mut seen = BTreeSet::new();
+        applied.retain(|name| seen.insert(*name));
+        let name = |(group, id): (&str, &str)| RuleName { group_id: group.to_owned(), id: id.to_owned() };
+        let rules = applied.into_iter().map(name).collect();
+        TableFacts { summed: Summed::new(&info, &counts.all, reader), info, counts, ranges, rules, foreign }
     }
 
     /// The keys whose names [`Self::explain`] needs.

@@ -75,6 +75,10 @@ impl ErrorResponse {
         Self::of(StatusCode::INTERNAL_SERVER_ERROR, ApiError::new("INTERNAL", text))
     }
 
+    pub fn pass_failed() -> Self {
+        Self::internal("reading the regions or rules has failed; the leader's log has the details".to_owned())
+    }
+
     pub fn busy(text: String) -> Self {
         Self::unavailable("BUSY", text)
     }

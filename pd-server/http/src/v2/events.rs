@@ -67,7 +67,8 @@ async fn list(State(app): State<AppState>, RawQuery(query): RawQuery, mut reques
         with_operators: given.integer("operators", 0, 1)? != Some(0),
         limit: given.integer("limit", 1, LIMIT_MAX)?.unwrap_or(LIMIT),
     };
-    let (events, more) = read_locally(pd, events::list(&pd.kv, &Keys::new(pd.cluster_id()), query)).await?;
+    let keys = Keys::new(pd.cluster_id());
+    let (events, more) = read_locally(pd, events::list(&pd.kv, &keys, pd.limits.passes(), query)).await?;
     Ok(response::packed_json(
         &EventList { as_of_ms, from: pd.members.own().name.clone(), events, more },
         &request.headers,

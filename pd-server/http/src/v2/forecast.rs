@@ -12,11 +12,12 @@ use pd_cluster::{Cluster, ForecastError, LeaderSession};
 use pd_diagnosis::health::forecast::to_api;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
+use pd_limits::Passes;
 use pd_records::config::Draft;
 use scheduler::{ClusterChange, Rate, StoreId, StoreLabel, StoreLimit};
 use serde_json::Value;
 
-use super::admission::admitted;
+use super::admission::admitted_pass;
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
@@ -57,9 +58,9 @@ pub fn routes() -> Vec<Route> {
 async fn forecast(session: Session, RawQuery(query): RawQuery) -> V2Result {
     let parameters =
         Parameters::parse(query.as_deref(), &["drain", "lose", "join", "labels", "limit", "set"])?;
-    let forecast = admitted(&session, FORECAST_TIMEOUT, async |cluster| {
+    let forecast = admitted_pass(&session, FORECAST_TIMEOUT, async |cluster, passes| {
         let change = change(&parameters, &session, &cluster).await?;
-        Ok(to_api(&plan(&session, &cluster, change).await?, &cluster.stores().table))
+        Ok(to_api(&plan(&session, &cluster, passes, change).await?, &cluster.stores().table))
     });
     Ok(response::json(&forecast.await?))
 }
@@ -67,12 +68,13 @@ async fn forecast(session: Session, RawQuery(query): RawQuery) -> V2Result {
 pub(super) async fn plan(
     session: &Session,
     cluster: &Cluster,
+    passes: Passes,
     change: ClusterChange,
 ) -> Result<scheduler::Forecast, ErrorResponse> {
-    match cluster.forecast(change, &session.limits().forecasts).await {
+    match cluster.forecast(change, &session.limits().forecasts, passes).await {
         Ok(planned) => Ok(planned),
         Err(ForecastError::Call(_)) => Err(ErrorResponse::NotLeader),
-        Err(error @ (ForecastError::Busy | ForecastError::Refused(_) | ForecastError::Failed(_))) => {
+        Err(error @ (ForecastError::Busy | ForecastError::Refused(_) | ForecastError::Failed)) => {
             Err(ErrorResponse::busy(error.to_string()))
         }
     }

@@ -9,7 +9,7 @@ use pd_diagnosis::health::HealthMonitor;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 
-use super::admission::{QUERY_TIMEOUT, admitted};
+use super::admission::{QUERY_TIMEOUT, admitted_pass};
 use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use super::{annotation, parameters};
@@ -42,13 +42,13 @@ async fn store(
 ) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
     let single = (!parameters::is_selector(&id)).then(|| parameters::id(&id)).transpose()?;
-    let loss = admitted(&session, QUERY_TIMEOUT, async |cluster| {
+    let loss = admitted_pass(&session, QUERY_TIMEOUT, async |cluster, passes| {
         let stores = match single {
             Some(id) if cluster.stores().table.contains_key(&id) => vec![id],
             Some(id) => return Err(ErrorResponse::not_found("store", id, "pd-ctl store")),
             None => parameters::stores("id", &id, &cluster)?,
         };
-        monitor.loss(&session, &stores).await.ok_or_else(ErrorResponse::not_surveyed)
+        monitor.loss(&session, &passes, &stores).await.ok_or_else(ErrorResponse::not_surveyed)
     });
     Ok(response::json(&loss.await?))
 }

@@ -12,7 +12,7 @@ use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 use scheduler::{By, CellTrouble, MapRequest};
 
-use super::admission::{QUERY_TIMEOUT, admitted};
+use super::admission::{QUERY_TIMEOUT, admitted_pass};
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
@@ -55,14 +55,14 @@ async fn map(
     headers: HeaderMap,
 ) -> V2Result {
     let request = request(query.as_deref())?;
-    let made = admitted(&session, QUERY_TIMEOUT, async |_| {
-        let made = monitor.key_map(&session, request.clone()).await;
+    let made = admitted_pass(&session, QUERY_TIMEOUT, async |_, passes| {
+        let made = monitor.key_map(&session, &passes, request.clone()).await;
         let mapped = made.ok_or(ErrorResponse::NotLeader)?;
         let keys = mapped.map.cells.iter().map(|cell| cell.start.len());
         match fewer(keys.len(), keys.sum()) {
             None => Ok(mapped),
             Some(cells) => {
-                let made = monitor.key_map(&session, MapRequest { cells, ..request }).await;
+                let made = monitor.key_map(&session, &passes, MapRequest { cells, ..request }).await;
                 made.ok_or(ErrorResponse::NotLeader)
             }
         }

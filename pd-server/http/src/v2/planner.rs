@@ -10,11 +10,14 @@ use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 use scheduler::DumpedInput;
 
-use super::admission::{QUERY_TIMEOUT, admitted};
+use super::admission::{QUERY_TIMEOUT, admitted_pass};
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use crate::routing::{Route, Session};
+
+/// Only one dump with more rules of a kind than this is made at a time.
+const HUGE_RULES: usize = 10_000;
 
 pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/planner", Read, Leader, planner).documented(annotation!(planner))]
@@ -33,15 +36,25 @@ pub fn routes() -> Vec<Route> {
 )]
 async fn planner(session: Session, RawQuery(query): RawQuery) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
-    let lines = admitted(&session, QUERY_TIMEOUT, async |cluster| {
+    admitted_pass(&session, QUERY_TIMEOUT, async |cluster, passes| {
         // The rules can be many, so the planner's thread does not copy them.
         let set = cluster.plan(|planner, _| {
             (planner.config().clone(), Arc::clone(planner.rules()), Arc::clone(planner.labels()))
         });
         let (config, rules, labels) = set.await.map_err(|_| ErrorResponse::NotLeader)?;
-        let inputs = DumpedInput::all(config, &rules, &labels);
-        let lines: serde_json::Result<Vec<String>> = inputs.iter().map(serde_json::to_string).collect();
-        lines.map_err(|error| ErrorResponse::internal(error.to_string()))
-    });
-    Ok(response::json(&lines.await?))
+        // The dump is a copy of all rules.
+        let busy =
+            |_| ErrorResponse::busy("another very large response is in progress; try again".to_owned());
+        let is_huge = rules.len() > HUGE_RULES || labels.rules().nth(HUGE_RULES).is_some();
+        let permit =
+            is_huge.then(|| session.limits().huge_responses.try_take(1)).transpose().map_err(busy)?;
+        let dump = passes.run(move |pass| {
+            let (_permit, inputs) = (permit, DumpedInput::all(config, &rules, &labels));
+            let lines = inputs.iter().take_while(|_| pass.should_continue()).map(serde_json::to_string);
+            let lines: serde_json::Result<Vec<String>> = lines.collect();
+            Ok(response::json(&lines.map_err(|error| ErrorResponse::internal(error.to_string()))?))
+        });
+        dump.await.ok_or_else(ErrorResponse::pass_failed)?
+    })
+    .await
 }

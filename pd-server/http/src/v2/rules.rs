@@ -9,7 +9,7 @@ use pd_diagnosis::health::HealthMonitor;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 
-use super::admission::{QUERY_TIMEOUT, admitted};
+use super::admission::{LIST_TIMEOUT, admitted_pass};
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
@@ -19,7 +19,7 @@ const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
 
 pub fn routes() -> Vec<Route> {
-    vec![Route::get("/pd/api/v2/rules", Read, Leader, rules).documented(annotation!(rules))]
+    vec![Route::get("/pd/api/v2/rules", Read, Leader, rules).slow().documented(annotation!(rules))]
 }
 
 /// The placement rules, with what they require and cover. Those that are not met come first.
@@ -45,8 +45,8 @@ async fn rules(
     let given = Parameters::parse(query.as_deref(), &["name", "limit"])?;
     let (name, limit) =
         (given.get("name").unwrap_or_default(), given.integer("limit", 1, LIMIT_MAX)?.unwrap_or(LIMIT));
-    let list = admitted(&session, QUERY_TIMEOUT, async |_| {
-        monitor.rules(&session, name, limit).await.ok_or_else(ErrorResponse::not_surveyed)
+    let list = admitted_pass(&session, LIST_TIMEOUT, async |_, passes| {
+        monitor.rules(&session, &passes, name, limit).await.ok_or_else(ErrorResponse::not_surveyed)
     });
     Ok(response::json(&list.await?))
 }

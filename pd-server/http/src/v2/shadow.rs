@@ -12,7 +12,7 @@ use pd_front::Responder::Leader;
 use pd_member::pd::Pd;
 use scheduler::ClusterChange;
 
-use super::admission::admitted;
+use super::admission::admitted_pass;
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};
 use super::forecast::{FORECAST_TIMEOUT, plan};
@@ -44,8 +44,9 @@ async fn shadow(
 ) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
     let shadow = pd.shadow.as_ref().ok_or_else(ErrorResponse::no_shadow)?;
-    let unchanged = async |cluster: Arc<_>| plan(&session, &cluster, ClusterChange::default()).await;
-    let mut forecast = admitted(&session, FORECAST_TIMEOUT, unchanged).await?;
+    let unchanged =
+        async |cluster: Arc<_>, passes| plan(&session, &cluster, passes, ClusterChange::default()).await;
+    let mut forecast = admitted_pass(&session, FORECAST_TIMEOUT, unchanged).await?;
     forecast.unplaced = forecast.unplaced.saturating_sub(std::mem::take(&mut forecast.without_majority));
     let checks = monitor.health().await.checks;
     let without_quorum = checks.iter().filter(|it| it.code == Code::RegionNoQuorum).map(|it| it.count).sum();

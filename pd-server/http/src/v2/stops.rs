@@ -11,7 +11,7 @@ use pd_diagnosis::health::mutes::{Unmutable, check_time_and_author};
 use pd_front::Need::{Operate, Read};
 use pd_front::Responder::Leader;
 
-use super::admission::admitted;
+use super::admission::admitted_pass;
 use super::error_response::{ErrorResponse, V2Result};
 use super::forecast::FORECAST_TIMEOUT;
 use super::parameters::Parameters;
@@ -53,10 +53,10 @@ pub fn routes() -> Vec<Route> {
 async fn ok_to_stop(session: Session, RawQuery(query): RawQuery) -> V2Result {
     let given = Parameters::parse(query.as_deref(), &["stores", "max"])?;
     let batch_max = given.integer("max", 1, BATCH_MAX)?;
-    let check = admitted(&session, FORECAST_TIMEOUT, async |cluster| {
+    let check = admitted_pass(&session, FORECAST_TIMEOUT, async |cluster, passes| {
         let selector = given.get("stores").unwrap_or_default();
         let stores = parameters::stores("stores", selector, &cluster)?;
-        cluster.check_stop(selector, &stores, batch_max).await.map_err(|_| ErrorResponse::NotLeader)
+        cluster.check_stop(selector, &stores, batch_max, passes).await.map_err(|_| ErrorResponse::NotLeader)
     });
     Ok(response::json(&check.await?))
 }

@@ -8,16 +8,14 @@ use axum::extract::{RawQuery, State};
 use dashboard::response;
 use input::key_text::Table;
 use pd_diagnosis::health::HealthMonitor;
-use pd_diagnosis::tables::list::TableSums;
 use pd_diagnosis::tables::why::{RULES_MAX, TableFacts};
 use pd_diagnosis::tables::{TableInfo, TableNames};
 use pd_front::Need::Read;
 use pd_front::Responder::{Leader, Local};
 use pd_kv::wall_clock::now_ms;
-use scheduler::PlacementRule;
 use tokio::time::timeout;
 
-use super::admission::{QUERY_TIMEOUT, admitted};
+use super::admission::{LIST_TIMEOUT, QUERY_TIMEOUT, admitted_pass};
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
@@ -33,7 +31,9 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(7);
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v2/table", Read, Local, table).documented(annotation!(table)),
-        Route::get("/pd/api/v2/tables", Read, Leader, list_tables).documented(annotation!(list_tables)),
+        Route::get("/pd/api/v2/tables", Read, Leader, list_tables)
+            .slow()
+            .documented(annotation!(list_tables)),
         Route::get("/pd/api/v2/why/table", Read, Leader, why_table).documented(annotation!(why_table)),
     ]
 }
@@ -90,13 +90,12 @@ async fn list_tables(
     RawQuery(query): RawQuery,
 ) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
-    let sums = admitted(&session, QUERY_TIMEOUT, async |cluster| {
+    let list = admitted_pass(&session, LIST_TIMEOUT, async |cluster, passes| {
         let planned = cluster.plan(|planner, now| (planner.reader(), now)).await;
         let (reader, now) = planned.map_err(|_| ErrorResponse::NotLeader)?;
-        pass(&session, move || TableSums::read(reader, now)).await
+        tables.list(&passes, session.term, reader, now).await.ok_or_else(ErrorResponse::pass_failed)
     });
-    let sums: TableSums = sums.await?;
-    Ok(response::json(&sums.list(&tables, now_ms()).await))
+    Ok(response::json(&list.await?))
 }
 
 /// The size and load of a table and its indexes, its spread over the stores, and its placement rules.
@@ -125,32 +124,19 @@ async fn why_table(
         Asked::Id(table) => tables.of_keys([table.start_key()]).await.info(table),
         Asked::Found(info) => Arc::new(info),
     };
-    let why = admitted(&session, QUERY_TIMEOUT, async |cluster| {
-        let planned = cluster.plan(|planner, now| (planner.reader(), Arc::clone(planner.rules()), now)).await;
-        let (reader, rules, now) = planned.map_err(|_| ErrorResponse::NotLeader)?;
-        let info = Arc::clone(&info);
-        let facts = pass(&session, move || TableFacts::read(info, &reader, &rules, now)).await?;
-
-        let applies = |rule: &PlacementRule| facts.has_rule(rule);
-        let rules = monitor.rules_where(&session, &applies, RULES_MAX).await;
-        let rules = rules.ok_or_else(ErrorResponse::not_surveyed)?;
-        let names = tables.of_keys(facts.keys_to_name()).await;
+    let why = admitted_pass(&session, QUERY_TIMEOUT, async |cluster, passes| {
+        let planned = cluster.plan(|planner, now| (planner.reader(), now)).await;
+        let (reader, now) = planned.map_err(|_| ErrorResponse::NotLeader)?;
+        let rules = monitor.surveyed_rules(&session).await.ok_or_else(ErrorResponse::not_surveyed)?;
+        let read = passes.run(move |pass| {
+            let facts = TableFacts::read(info, &reader, &rules.written, now, || pass.should_continue());
+            (rules.within(&facts.rules, &facts.ranges, RULES_MAX, pass), facts)
+        });
+        let (rules, facts) = read.await.ok_or_else(ErrorResponse::pass_failed)?;
+        let (rules, names) = (rules.list(&tables).await, tables.of_keys(facts.keys_to_name()).await);
         Ok(facts.explain(&names, rules, now_ms()))
     });
     Ok(response::json(&why.await?))
-}
-
-/// Runs a pass over many Regions at low priority. It keeps its permit even if the client has given up.
-async fn pass<T: Send + 'static>(
-    session: &Session,
-    read: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, ErrorResponse> {
-    let permit = session.limits().region_passes.take(1).await;
-    let task = session.limits().low_priority().spawn_blocking(move || {
-        let _permit = permit;
-        read()
-    });
-    task.await.map_err(|error| ErrorResponse::internal(format!("cannot read the regions: {error}")))
 }
 
 async fn asked(tables: &TableNames, query: Option<&str>) -> Result<Asked, ErrorResponse> {

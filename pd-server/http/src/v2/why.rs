@@ -131,7 +131,8 @@ async fn store(
         let query =
             EventQuery { since_ms, until_ms: u64::MAX, stores, with_operators: false, limit: EVENTS_MAX };
         // A disk that hangs must not hide the rest.
-        let events = timeout(EVENTS_TIMEOUT, events::list(session.kv(), &session.keys, query)).await;
+        let events = events::list(session.kv(), &session.keys, session.limits().passes(), query);
+        let events = timeout(EVENTS_TIMEOUT, events).await;
         let (events, _) = events.ok().and_then(Result::ok).unwrap_or_default();
         Ok(adapt_to_recovery(Why { events, ..why }, &cluster))
     });

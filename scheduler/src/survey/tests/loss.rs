@@ -7,7 +7,7 @@ use crate::model::{DownPeer, PeerRole, RegionId};
 /// majority.
 fn counts(scene: &mut Scene, store: u64) -> (u64, u64, u64, u64) {
     scene.health();
-    let loss = scene.planner.serving(scene.now).loss_of(&[StoreId(store)].into());
+    let loss = scene.planner.serving(scene.now).loss_of(&[StoreId(store)].into(), || true);
     (loss.regions, loss.lost, loss.on_one_replica, loss.without_majority)
 }
 
@@ -17,7 +17,7 @@ fn of_whole_regions_none_is_lost() {
     assert_eq!(counts(&mut scene, 2), (300, 0, 0, 0));
     assert_eq!(counts(&mut scene, 4), (0, 0, 0, 0), "it holds nothing");
     assert_eq!(counts(&mut scene, 9), (0, 0, 0, 0), "no store with this ID is known");
-    assert!(scene.planner.serving(scene.now).loss_of(&[StoreId(2)].into()).named.is_empty());
+    assert!(scene.planner.serving(scene.now).loss_of(&[StoreId(2)].into(), || true).named.is_empty());
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn losing_the_last_but_one_replica_costs_the_majority() {
     scene.reports[3].down = vec![DownPeer { peer: peer.id, seconds: 40 }];
     scene.beat_regions();
     assert_eq!(counts(&mut scene, 2), (5, 1, 4, 5));
-    let named = scene.planner.serving(scene.now).loss_of(&[StoreId(2)].into()).named;
+    let named = scene.planner.serving(scene.now).loss_of(&[StoreId(2)].into(), || true).named;
     assert_eq!(named, [4, 1, 2, 3, 5].map(RegionId), "the lost one first");
 }
 
@@ -83,5 +83,5 @@ fn few_are_named_of_many() {
     scene.stores.retain(|s| *s != 1);
     scene.pass(40);
     assert_eq!(counts(&mut scene, 2), (300, 0, 300, 300));
-    assert_eq!(scene.planner.serving(scene.now).loss_of(&[StoreId(2)].into()).named.len(), 20);
+    assert_eq!(scene.planner.serving(scene.now).loss_of(&[StoreId(2)].into(), || true).named.len(), 20);
 }

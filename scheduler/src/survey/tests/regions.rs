@@ -164,7 +164,7 @@ fn a_move_is_no_problem_for_the_rules_or_on_the_map_until_it_is_stuck() {
             let findings = scene.health().findings.iter().filter(is_leftover).count();
             let map = scene.survey.key_map(&super::map::request(4));
             let on_map = map.cells.iter().filter(|cell| cell.trouble.is_some()).count();
-            let found = [findings, scene.survey.unmet_rules().len(), on_map];
+            let found = [findings, scene.unmet_rules().count, on_map];
             assert_eq!(found, [problems; 3], "{old:?} and {new:?} after {seconds} s");
         }
     }

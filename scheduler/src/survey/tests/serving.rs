@@ -12,7 +12,12 @@ fn ids(stores: &[u64]) -> BTreeSet<StoreId> {
 
 impl Scene {
     fn against_stop(&self, store: u64) -> Option<(StoreId, Absence)> {
-        self.planner.serving(self.now).check_stop(&ids(&[store]), 0).named.pop().map(|it| it.absent[0])
+        self.planner
+            .serving(self.now)
+            .check_stop(&ids(&[store]), 0, || true)
+            .named
+            .pop()
+            .map(|it| it.absent[0])
     }
 
     fn with_dr(&self, order: &DrOrder, dr: &[u64]) -> crate::Serving {
@@ -33,7 +38,7 @@ fn an_evicted_store_counts_as_absent_but_may_stop_itself() {
     let evict_leaders = [(StoreId(2), vec![KeyRange::default()])].into();
     let scene = Scene::with(3, 1, Config { evict_leaders, ..Config::default() });
     assert_eq!((scene.against_stop(1), scene.against_stop(2)), (Some((StoreId(2), Absence::Evicted)), None));
-    let loss = scene.planner.serving(scene.now).loss_of(&ids(&[1]));
+    let loss = scene.planner.serving(scene.now).loss_of(&ids(&[1]), || true);
     assert_eq!((loss.without_majority, loss.on_stopping_stores), (0, 1));
 }
 
@@ -85,7 +90,7 @@ fn one_of_several_learners_must_work() {
     ];
     scene.planner.handle_rules(scene.now, PlacementRules::new(rules, Vec::new()).unwrap());
     scene.beat_regions();
-    let verdict = |stores| scene.planner.serving(scene.now).check_stop(&ids(stores), 10);
+    let verdict = |stores| scene.planner.serving(scene.now).check_stop(&ids(stores), 10, || true);
     assert!(verdict(&[2]).is_safe() && !verdict(&[2, 3]).may_hold());
     assert_eq!(verdict(&[2, 3]).batch, [StoreId(2)]);
 }
@@ -104,7 +109,7 @@ fn a_frozen_dr_that_costs_a_quorum_is_counted_before_it_thaws() {
 #[test]
 fn a_loss_counts_the_regions_that_only_dr_would_have() {
     let serving = Scene::new(3, 2).with_dr(&DrOrder::open(DrState::Async), &[3]);
-    assert_eq!([&[1][..], &[1, 2]].map(|lost| serving.loss_of(&ids(lost)).only_in_dr), [0, 2]);
+    assert_eq!([&[1][..], &[1, 2]].map(|lost| serving.loss_of(&ids(lost), || true).only_in_dr), [0, 2]);
 }
 
 #[test]

@@ -222,11 +222,11 @@ fn a_failure_right_after_the_end_of_a_hold_counts() {
 fn a_rule_is_not_met_while_its_regions_lack_a_voter() {
     let mut scene = Scene::new(4, 5);
     scene.health();
-    assert!(scene.survey.unmet_rules().is_empty());
+    assert_eq!(scene.unmet_rules(), UnmetRules::default());
     scene.stores.retain(|store| *store != 2);
     scene.pass(30);
     scene.health();
-    let unmet: Vec<_> = scene.survey.unmet_rules().into_values().map(|it| it.short + it.regions).collect();
+    let unmet: Vec<_> = scene.unmet_rules().first.into_iter().map(|(_, it)| it.short + it.regions).collect();
     assert_eq!(unmet, [5]);
 }
 
@@ -242,8 +242,11 @@ fn no_store_may_stop_while_another_hangs_is_full_or_is_not_reached() {
         change(&mut stats);
         scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
         let input = scene.planner.serving(scene.now).with_unreached(unreached);
-        assert!(input.check_stop(&[StoreId(2)].into(), 0).is_safe(), "the sick store itself may stop");
-        input.check_stop(&[StoreId(1)].into(), 0).named.pop().map(|region| region.absent[0].1)
+        assert!(
+            input.check_stop(&[StoreId(2)].into(), 0, || true).is_safe(),
+            "the sick store itself may stop"
+        );
+        input.check_stop(&[StoreId(1)].into(), 0, || true).named.pop().map(|region| region.absent[0].1)
     };
     assert_eq!(absent(|_| (), None), None);
     assert_eq!(absent(|stats| stats.slow_score = 100, None), Some(Absence::Slow));

@@ -126,7 +126,7 @@ fn statuses() -> [Health; 16] {
             reason: "connection refused".into(),
             since_ms: 0,
         }],
-        schedule_denied: vec!["br".into()],
+        schedule_denied: Some(schedule_denied::Denials { first: "br".into(), count: 1 }),
         filling: vec![(4, 600)],
         untested: vec![(4, "9.1".into())],
         resolved: vec![(4, 1)],

@@ -93,7 +93,11 @@ impl RuleChange {
         let rules = self.cluster.try_placement_rules(edit).await;
         let rules = rules.map_err(|error| rejected(&error, self.has_several))?;
         let change = ClusterChange { rules: rules.map(Arc::new), ..ClusterChange::default() };
-        match self.cluster.forecast(change, &self.session.limits().forecasts).await {
+        match self
+            .cluster
+            .forecast(change, &self.session.limits().forecasts, self.session.limits().passes())
+            .await
+        {
             Ok(forecast) => Ok(json::ok(&to_api(&forecast, &self.cluster.stores().table))),
             Err(ForecastError::Call(_)) => Err(not_leader()),
             Err(busy @ ForecastError::Busy) => {

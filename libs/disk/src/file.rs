@@ -29,6 +29,18 @@ pub fn drop_page_cache(file: &File, path: &Path) {
     let _ = fadvise(file, 0, None, Advice::DontNeed);
 }
 
+/// Asks the kernel to read a whole file in order. That takes a fraction of the time that it would need to
+/// fetch the same pages one by one.
+#[cfg(feature = "map")]
+pub(crate) fn read_ahead(file: &File) {
+    // Linux reads no more than a device's read-ahead size per call, and this is its default.
+    const STEP_BYTES: u32 = 128 << 10;
+    let bytes = file.metadata().map_or(0, |metadata| metadata.len());
+    for offset in (0..bytes).step_by(STEP_BYTES as usize) {
+        let _ = fadvise(file, offset, std::num::NonZero::new(STEP_BYTES.into()), Advice::WillNeed);
+    }
+}
+
 /// Makes the names in a directory durable: files that were created, renamed or removed. Ends the process if
 /// that fails.
 ///

@@ -195,6 +195,10 @@ impl Map {
         options.read(true).write(true).create(true).truncate(false);
         let file = space.write(&path, || options.open(&path))?;
         drop_page_cache(&file, &path);
+        if check == Check::AtOpen {
+            // The check follows the tree, whose pages are scattered over the file.
+            crate::file::read_ahead(&file);
+        }
         let file = FileBackend::new(file);
         let backend = WaitingFile { file, path: path.clone(), space: space.clone() };
         let mut builder = Builder::new();

@@ -395,7 +395,7 @@ codes! {
         "When less than 5 % of it is free, within 10 s. That limit is at least 128 MiB and at most 1 GiB.",
         "Free space on the disk that holds its `--data-dir`, or enlarge it.";
     MemberLagging, "MEMBER_LAGGING", Attention, "{} is lagging",
-        "A member responds, but its Raft log is far behind, has stopped growing or has lost entries. The code is also used for a member that waits for its disk and therefore avoids leadership.",
+        "A member responds, but its Raft log is far behind, has stopped growing or has lost entries. The code is also used for a member that installs a snapshot or waits for its disk, and therefore avoids leadership.",
         "At 1,000 missing entries, after 10 s without progress, or when an entry has waited 1 s to be written or applied.",
         "Check its log and its disk (`etcd_disk_wal_fsync_duration_seconds`). It catches up automatically, unless it has lost entries, in which case you must replace it.";
     TimestampsPaused, "TIMESTAMPS_PAUSED", Attention, "Timestamps keep pausing",

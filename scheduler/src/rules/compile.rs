@@ -17,8 +17,9 @@ use crate::config::KeyRange;
 use crate::operator::TargetRole;
 
 /// If more segments than this have changed, all keys count as changed. The planner's thread must not compare
-/// them all.
-const COMPARED_MAX: usize = 1_024;
+/// them all. It leaves room for 100 DDL statements per second between two surveys, which would otherwise check
+/// all Regions again.
+const COMPARED_MAX: usize = 8_192;
 
 /// All placement rules of a cluster, by their keys. Without rules, which is the default, the planner uses the
 /// rule that follows from `max-replicas`, `location-labels` and `isolation-level`. A copy is cheap.
@@ -197,6 +198,9 @@ impl PlacementRules {
     /// their rule list has changed, or they must be split. A range that ends at its start key stands for the
     /// Region with that key.
     pub(crate) fn changed_since(&self, old: &PlacementRules) -> Vec<KeyRange> {
+        if self.len.abs_diff(old.len) > COMPARED_MAX {
+            return vec![KeyRange::default()];
+        }
         let differing = differences(old.segments.by_start(), self.segments.by_start());
         let mut changed: Vec<KeyRange> = Vec::new();
         for (nth, (key, old_segment, _)) in differing.enumerate() {

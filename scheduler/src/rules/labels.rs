@@ -127,6 +127,12 @@ impl RegionLabels {
         Ok(RegionLabels { segments, ranges, limiting, groups })
     }
 
+    /// The number of key ranges of all rules.
+    #[must_use]
+    pub fn range_count(&self) -> usize {
+        self.ranges
+    }
+
     /// All rules, in the order of their IDs.
     #[must_use]
     pub fn rules(&self) -> Vec<LabelRule> {

@@ -26,6 +26,7 @@ use crate::v2::annotation;
 const LEADER_CHECK: [&str; 3] = ["leader", "etcd-linearizable-read", "linearizable_read"];
 /// Kubernetes waits 1 s for a probe by default.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
+const INSTALLING: &str = "this member is installing a snapshot; wait until it has caught up";
 const LOADING_RULES: &str = "this member is still loading its placement rules and label rules";
 const ALIVE: &str = "[+]process ok\n";
 
@@ -105,10 +106,15 @@ async fn check_started(pd: &Pd, sessions: &LeaderSessions) -> Result<(), Respons
     if let Some(membership_end) = pd.members.ended_membership() {
         return Err(not_ready(&membership_end.text));
     }
-    let has_caught_up = || pd.caught_up.initialized();
-    let behind = "this member has not caught up with a leader since it started; check that the members reach each other's peer URLs";
-    let loaded = timeout(CATCH_UP_WAIT, sessions.rules_caught_up()).await;
-    loaded.map_err(|_| not_ready(if has_caught_up() { LOADING_RULES } else { behind }))
+    timeout(CATCH_UP_WAIT, sessions.rules_caught_up()).await.map_err(|_| {
+        not_ready(if pd.leadership.installs_snapshot() {
+            INSTALLING
+        } else if pd.caught_up.initialized() {
+            LOADING_RULES
+        } else {
+            "this member has not caught up with a leader since it started; check that the members reach each other's peer URLs"
+        })
+    })
 }
 
 #[derive(Serialize)]
@@ -231,9 +237,7 @@ async fn unfit(members: &Members, leadership: &Leadership, needs_leader: bool) -
         return Some(Unfit::Member(membership_end.text));
     }
     if leadership.installs_snapshot() {
-        return Some(Unfit::Member(
-            "this member is installing a snapshot; wait until it has caught up".to_owned(),
-        ));
+        return Some(Unfit::Member(INSTALLING.to_owned()));
     }
     if leadership.backlog() >= raft_core::STALL_LIMIT {
         return Some(Unfit::Member("this member is stalled; check its disk".to_owned()));

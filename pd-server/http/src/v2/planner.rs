@@ -45,7 +45,7 @@ async fn planner(session: Session, RawQuery(query): RawQuery) -> V2Result {
         // The dump is a copy of all rules.
         let busy =
             |_| ErrorResponse::busy("another very large response is in progress; try again".to_owned());
-        let is_huge = rules.len() > HUGE_RULES || labels.rules().nth(HUGE_RULES).is_some();
+        let is_huge = rules.len().max(labels.range_count()) > HUGE_RULES;
         let permit =
             is_huge.then(|| session.limits().huge_responses.try_take(1)).transpose().map_err(busy)?;
         let dump = passes.run(move |pass| {

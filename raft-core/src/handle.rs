@@ -405,8 +405,8 @@ impl Handle {
         groups.get(&group).map(|group| group.in_snapshot.lock().clone()).unwrap_or_default()
     }
 
-    /// Says that the application is loading what it needs to serve as leader. Meanwhile this member leaves
-    /// elections to others for three election timeouts, and its leader names it in [`Handle::loading_members`].
+    /// Says that the application is loading what it needs to serve as leader. Meanwhile its leader names this
+    /// member in [`Handle::loading_members`]. If that leader fails, it lets others campaign first.
     pub fn set_loading(&self, is_loading: bool) {
         self.shared.apply_progress.is_loading.store(is_loading, Ordering::Relaxed);
     }

@@ -94,7 +94,7 @@ pub struct WhyTable {
     pub parts: Vec<TablePart>,
     /// The stores that have replicas of it, the busiest first.
     pub stores: Vec<TableStore>,
-    /// At most 20 of the rules that apply to it. Their states and `unmet` count only the Regions of this table.
+    /// At most 20 of the rules that apply to it. Their states count only the Regions of this table, and `unmet` only the listed rules.
     pub rules: RuleList,
     /// Suggested next commands.
     pub next: Vec<String>,

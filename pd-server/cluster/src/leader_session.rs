@@ -437,14 +437,9 @@ impl LeaderSessions {
         Self { pd, begun, current, standby }
     }
 
-    /// Resolves unless this member is reading and compiling all rules, as it does after its start.
+    /// Resolves once this member has caught up with its group and compiled the rules, so that it could take over.
     pub async fn rules_loaded(&self) {
         self.standby.loaded().await;
-    }
-
-    /// Like [`Self::rules_loaded`], but with the rules that this member had once it had caught up with a leader.
-    pub async fn rules_caught_up(&self) {
-        self.standby.caught_up().await;
     }
 
     /// The ID of another cluster for which this leader has received requests while its own cluster was empty.

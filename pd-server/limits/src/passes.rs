@@ -86,6 +86,11 @@ impl Pass {
             self.permit = self.passes.runtime.block_on(permit);
             self.began = Instant::now();
         }
+        self.is_wanted()
+    }
+
+    /// Like [`Self::should_continue`], for work that has a permit of its own and must not wait for larger passes.
+    pub fn is_wanted(&self) -> bool {
         !self.abandoned.is_cancelled()
     }
 }

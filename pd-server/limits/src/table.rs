@@ -58,7 +58,7 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
 
         ("unread gRPC responses over 64 KiB", Bytes(UNREAD_BYTES_MAX), Total(&limits.large_responses), "wait"),
         ("smaller unread gRPC responses", Bytes(UNREAD_BYTES_MAX), Total(&limits.small_responses), "wait"),
-        ("scans of over 100,000 Regions", Any, Total(&limits.huge_responses), "wait"),
+        ("scans of over 100,000 Regions, dumps of over 10,000 rules", Any, Total(&limits.huge_responses), "wait; a dump gets 503"),
         ("responses with hot Region history", Any, Total(&limits.history_responses), "wait"),
         ("wait for response memory", Time(MEMORY_WITHIN), Any, exhausted),
         ("large responses under `/pd/api/v1`", Any, Total(&limits.v1_responses), retry),

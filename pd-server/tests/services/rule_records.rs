@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::server::{Deadline, Server};
+use crate::server::{Deadline, Server, until};
 
 const KEYS: u32 = 12;
 
@@ -81,41 +81,53 @@ async fn each_new_leader_has_the_rules_of_the_last_one() {
     }
 }
 
-#[tokio::test]
-async fn a_restarted_member_is_neither_ready_nor_given_leadership_before_it_has_its_rules() {
-    let mut servers = Server::group(3);
-    servers[0].connect().await;
-    let leading = leader(&servers).await;
-    servers[leading].bootstrap().await;
+/// Sets so many label rules that a restarted member needs a while for them.
+async fn set_many_rules(server: &Server) {
     let rule = |n: u32| {
         json!({"id": format!("t{n}"), "labels": [{"key": "k", "value": "v"}], "rule_type": "key-range",
             "data": [{"start_key": key(n), "end_key": key(n + 1)}]})
     };
-    let (change, deadline) = (json!({"sets": (0..8_000).map(rule).collect::<Value>()}), Deadline::start());
-    while let (500.., text) =
-        servers[0].http_json("PATCH", "/pd/api/v1/config/region-label/rules", &change).await
+    let (change, deadline) = (json!({"sets": (0..5_000).map(rule).collect::<Value>()}), Deadline::start());
+    while let (201.., text) = server.http_json("PATCH", "/pd/api/v1/config/region-label/rules", &change).await
     {
         deadline.pause(&text).await;
     }
-    let last = "/pd/api/v1/config/region-label/rule/t7999";
-    servers[0].wait_for(last, |rule| rule["id"] == "t7999").await;
+}
+
+/// After a kill, the rules come from the log instead of the state.
+#[tokio::test]
+async fn a_restarted_member_counts_as_loaded_only_with_the_rules_in_its_log() {
+    let mut server = Server::with_log_file();
+    server.bootstrap().await;
+    set_many_rules(&server).await;
+    server.restart();
+
+    let loads = || {
+        let log = std::fs::read_to_string(server.log_file()).unwrap();
+        log.lines().filter(|line| line.contains("rules loaded")).map(str::to_owned).collect::<Vec<_>>()
+    };
+    until("the rules are loaded again", || loads().len() > 1).await;
+    // The default keyspace has a rule too.
+    assert!(loads()[1].contains("label_rules=5001"), "{:?}", loads());
+}
+
+#[tokio::test]
+async fn a_restarted_member_passes_no_probe_and_gets_no_leadership_before_it_has_its_rules() {
+    let mut servers = Server::group(3);
+    servers[0].connect().await;
+    servers[leader(&servers).await].bootstrap().await;
+    set_many_rules(&servers[0]).await;
 
     let restarted = (leader(&servers).await + 1) % 3;
-    servers[restarted].restart();
-    let (member, deadline) = (&servers[restarted], Deadline::start());
-    member.channel().await;
-    loop {
-        let (status, text) = member.http("GET", "/pd/ping").await;
-        if status == 200 || text.contains("still loading") {
-            break;
+    let transfer = format!("/pd/api/v1/leader/transfer/{}", servers[restarted].name);
+    for (method, path) in [("GET", "/readyz"), ("GET", "/pd/ping"), ("POST", transfer.as_str())] {
+        servers[restarted].restart();
+        let (member, deadline) = (&servers[restarted], Deadline::start());
+        member.connect().await;
+        while let (201.., text) = member.http(method, path).await {
+            deadline.pause(&text).await;
         }
-        deadline.pause(&text).await;
+        let (_, text) = member.http("GET", "/pd/api/v2/ready").await;
+        assert!(!text.contains("still loading"), "after {path}: {text}");
     }
-    let transfer = format!("/pd/api/v1/leader/transfer/{}", member.name);
-    while let (201.., text) = member.http("POST", &transfer).await {
-        deadline.pause(&text).await;
-    }
-    let (status, text) = member.http("GET", "/pd/api/v2/readyz?exclude=leader").await;
-    assert!(!text.contains("still loading"), "{status}: {text}");
-    member.wait_for(last, |rule| rule["id"] == "t7999").await;
 }

@@ -1,5 +1,7 @@
 //! The work of a member on each tick.
 
+use std::sync::atomic::Ordering;
+
 use proto::raftcore::Envelope;
 use raft::eraftpb::Entry;
 use raft::{INVALID_ID, ProgressState, SnapshotStatus, StateRole};
@@ -114,7 +116,9 @@ impl Group {
         if !counts || is_bound && raft.election_elapsed + 1 >= self.config.election_tick {
             return false;
         }
-        let lets_others_go_first = env.stalls.is_stalled() || env.stalls.is_loading();
+        // After a start of the whole group, all members are loading, and none has had a leader.
+        let has_had_leader = self.published.leader_message_ns.load(Ordering::Relaxed) != 0;
+        let lets_others_go_first = env.stalls.is_stalled() || env.stalls.is_loading() && has_had_leader;
         if !is_campaign_cheap(raft) || lets_others_go_first && !is_last_resort(raft) {
             return tick_without_campaign(raft);
         }

@@ -61,7 +61,7 @@ pub struct LabelRule {
 pub struct CompactLabelRule {
     pub id: Arc<str>,
     pub index: i64,
-    labels: Box<[u8]>,
+    pub(super) labels: Box<[u8]>,
     /// Start and end keys.
     pub ranges: Box<[(Key, Key)]>,
     pub splits: bool,

@@ -48,11 +48,24 @@ impl PartialEq for RegionLabels {
 impl Eq for RegionLabels {}
 
 /// One of the ranges of a rule.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 struct LabelSpan {
     rule: Arc<CompactLabelRule>,
     nth: usize,
 }
+
+/// The other ranges of the rule do not count, because there can be thousands, each with a span.
+impl PartialEq for LabelSpan {
+    fn eq(&self, other: &Self) -> bool {
+        let (one, another) = (&self.rule, &other.rule);
+        self.order(other).is_eq()
+            && self.keys() == other.keys()
+            && (&one.labels, one.splits, &one.affinity)
+                == (&another.labels, another.splits, &another.affinity)
+    }
+}
+
+impl Eq for LabelSpan {}
 
 impl LabelSpan {
     fn all(rules: &[Arc<CompactLabelRule>]) -> Vec<LabelSpan> {

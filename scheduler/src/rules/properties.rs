@@ -201,8 +201,11 @@ proptest! {
             let reported: Vec<KeyRange> = changed.changed_since(&labels).collect();
             for key in all_keys() {
                 let covers = |range: &KeyRange| range.contains(&key, &just(&key));
-                let at_key = |rule: &&LabelRule| rule.ranges.iter().any(covers);
-                let has_changed = old.values().filter(at_key).ne(written.values().filter(at_key));
+                let at_key = |rule: &LabelRule| {
+                    let ranges = rule.ranges.iter().cloned().enumerate().filter(|(_, range)| covers(range));
+                    ranges.map(|range| (range, LabelRule { ranges: Vec::new(), ..rule.clone() })).collect::<Vec<_>>()
+                };
+                let has_changed = old.values().flat_map(at_key).ne(written.values().flat_map(at_key));
                 prop_assert_eq!(reported.iter().any(covers), has_changed);
             }
             let mut ranked: Vec<&LabelRule> = written.values().collect();

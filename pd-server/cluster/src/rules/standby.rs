@@ -13,7 +13,7 @@ use pd_records::placement_rules::{CompiledRules, StoredRules};
 use pd_records::region_labels::{PresentLabels, StoredLabels};
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::{debug, info};
 
 use super::labels;
 
@@ -27,15 +27,9 @@ pub(crate) struct RuleStandby {
     /// these are the versions that it gives to the planner.
     pub compiled_rules: ArcSwap<CompiledRules>,
     pub compiled_labels: ArcSwap<PresentLabels>,
-    progress: watch::Sender<Progress>,
-}
-
-#[derive(Clone, Copy)]
-struct Progress {
-    /// All rules are being read and compiled, and not only their changes.
-    is_loading: bool,
-    /// The rules were compiled after this member had caught up with a leader.
-    has_caught_up: bool,
+    /// True until this member has caught up with its group and compiled the rules, and whenever it has to read
+    /// all of them again.
+    is_loading: watch::Sender<bool>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -51,21 +45,21 @@ impl RuleStandby {
             labels: Mirror::new(kv.clone()),
             compiled_rules: ArcSwap::default(),
             compiled_labels: ArcSwap::default(),
-            progress: watch::Sender::new(Progress { is_loading: true, has_caught_up: false }),
+            is_loading: watch::Sender::new(true),
         }
     }
 
     pub async fn loaded(&self) {
-        self.wait_for(|progress| !progress.is_loading).await;
-    }
-
-    pub async fn caught_up(&self) {
-        self.wait_for(|progress| progress.has_caught_up && !progress.is_loading).await;
-    }
-
-    async fn wait_for(&self, is_reached: fn(&Progress) -> bool) {
         // This cannot fail, because `self` has the sender.
-        let _ = self.progress.subscribe().wait_for(is_reached).await;
+        let _ = self.is_loading.subscribe().wait_for(|is_loading| !is_loading).await;
+    }
+
+    fn set_loading(&self, pd: &Pd, is_loading: bool) {
+        pd.leadership.set_loading(is_loading);
+        if self.is_loading.send_replace(is_loading) && !is_loading {
+            let (label_rules, _) = self.compiled_labels.load().set.counts();
+            info!(placement_rules = self.compiled_rules.load().rules().len(), label_rules, "rules loaded");
+        }
     }
 
     /// The records for a new leader term. It waits for a load in progress instead of starting a second one.
@@ -81,20 +75,25 @@ impl RuleStandby {
 
     /// Runs until it is dropped.
     pub async fn follow(self: Arc<Self>, pd: Arc<Pd>) {
-        let mut tried = RuleRecords::default();
+        self.set_loading(&pd, true);
+        let (mut tried, mut leadership) = (RuleRecords::default(), pd.leadership.subscribe());
         loop {
-            let has_caught_up = pd.caught_up.initialized();
-            if let Some(cluster_id) = pd.kv.cluster_id()
-                && let Err(error) = self.update(&pd, &Keys::new(cluster_id), &mut tried).await
-            {
-                debug!(%error, "the rules cannot be read in advance");
+            // Until then, the log may still bring any number of rules.
+            let is_current = pd.caught_up.initialized() || leadership.borrow_and_update().ready;
+            let updated = match pd.kv.cluster_id() {
+                Some(cluster_id) => self.update(&pd, &Keys::new(cluster_id), &mut tried).await,
+                None => Ok(()),
+            };
+            match updated {
+                Ok(()) if is_current => self.set_loading(&pd, false),
+                Ok(()) => {}
+                Err(error) => debug!(%error, "the rules cannot be read in advance"),
             }
-            self.progress.send_replace(Progress { is_loading: false, has_caught_up });
-            pd.leadership.set_loading(false);
 
             tokio::select! {
                 () = sleep(LOOK) => {}
-                _ = pd.caught_up.wait(), if !has_caught_up => {}
+                _ = pd.caught_up.wait(), if !is_current => {}
+                Ok(()) = leadership.changed(), if !is_current => {}
             }
         }
     }
@@ -104,12 +103,11 @@ impl RuleStandby {
         let (rules, labels) =
             tokio::try_join!(self.rules.read_changes(keys), self.labels.read_changes(keys))?;
         // A leader compiles each change itself.
-        let compiles = self.progress.borrow().is_loading || !pd.leadership.is_leading();
+        let compiles = *self.is_loading.borrow() || !pd.leadership.is_leading();
         let read = match rules.zip(labels) {
             Some((rules, labels)) => RuleRecords { rules, labels },
             None if compiles => {
-                self.progress.send_modify(|progress| progress.is_loading = true);
-                pd.leadership.set_loading(true);
+                self.set_loading(pd, true);
                 // What was compiled shares nothing with records that are read again, so it would stay beside them.
                 let (rules, labels) = (&self.compiled_rules, &self.compiled_labels);
                 let old = (std::mem::take(tried), rules.swap(Arc::default()), labels.swap(Arc::default()));

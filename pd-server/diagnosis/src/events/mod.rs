@@ -69,7 +69,7 @@ pub async fn list(
                     operators.pop_front().or_else(|| others.pop_front());
                 }
             }
-            if pass.should_continue() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if pass.is_wanted() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         let mut events: Vec<Event> = others.into_iter().chain(operators).collect();
         events.sort_by_key(|event| event.at_ms);

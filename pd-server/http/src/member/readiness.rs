@@ -27,7 +27,6 @@ const LEADER_CHECK: [&str; 3] = ["leader", "etcd-linearizable-read", "linearizab
 /// Kubernetes waits 1 s for a probe by default.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 const INSTALLING: &str = "this member is installing a snapshot; wait until it has caught up";
-const LOADING_RULES: &str = "this member is still loading its placement rules and label rules";
 const ALIVE: &str = "[+]process ok\n";
 
 /// The API of a member that has not joined its group yet. It is alive, but not ready, and says what it waits
@@ -106,11 +105,11 @@ async fn check_started(pd: &Pd, sessions: &LeaderSessions) -> Result<(), Respons
     if let Some(membership_end) = pd.members.ended_membership() {
         return Err(not_ready(&membership_end.text));
     }
-    timeout(CATCH_UP_WAIT, sessions.rules_caught_up()).await.map_err(|_| {
+    timeout(CATCH_UP_WAIT, sessions.rules_loaded()).await.map_err(|_| {
         not_ready(if pd.leadership.installs_snapshot() {
             INSTALLING
         } else if pd.caught_up.initialized() {
-            LOADING_RULES
+            "this member is still loading its placement rules and label rules"
         } else {
             "this member has not caught up with a leader since it started; check that the members reach each other's peer URLs"
         })
@@ -179,16 +178,17 @@ async fn alive(query: Query) -> Response<Body> {
     )
 )]
 async fn has_leader(
-    State(members): State<Members>,
-    State(leadership): State<Leadership>,
+    State(pd): State<Arc<Pd>>,
     State(sessions): State<LeaderSessions>,
     query: Query,
 ) -> Response<Body> {
     let needs_leader =
         !query.all("exclude").any(|name| LEADER_CHECK.iter().any(|check| check.as_bytes() == name));
-    match unfit(&members, &leadership, needs_leader).await {
-        None if timeout(CATCH_UP_WAIT, sessions.rules_loaded()).await.is_err() => not_ready(LOADING_RULES),
-        None if needs_leader => passed(&query, "[+]leader ok\n[+]member ok\n"),
+    match unfit(&pd.members, &pd.leadership, needs_leader).await {
+        None if needs_leader => match check_started(&pd, &sessions).await {
+            Ok(()) => passed(&query, "[+]leader ok\n[+]member ok\n"),
+            Err(reason) => reason,
+        },
         None => passed(&query, "[+]member ok\n"),
         Some(Unfit::Member(text)) => not_ready(&text),
         Some(Unfit::NoLeader) => {

@@ -31,7 +31,7 @@ pub fn routes() -> Vec<Route> {
         Route::get("/pd/api/v1/config/rules", Read, Leader, rules).bulk().large_body().label("GetAllRules"),
         Route::post("/pd/api/v1/config/rules", Operate, Leader, write::set_rules).dry_run().large_body().label("SetAllRules"),
         Route::post("/pd/api/v1/config/rules/batch", Operate, Leader, write::batch).dry_run().large_body().label("BatchRules"),
-        Route::get("/pd/api/v1/config/rules/group/{group}", Read, Leader, of_group).large_body().label("GetRuleByGroup"),
+        Route::get("/pd/api/v1/config/rules/group/{group}", Read, Leader, of_group).bulk().large_body().label("GetRuleByGroup"),
         Route::get("/pd/api/v1/config/rules/region/{region}", Read, Leader, of_region).large_body().label("GetRulesByRegion"),
         Route::get("/pd/api/v1/config/rules/region/{region}/detail", Read, Leader, fit).large_body().label("CheckRegionPlacementRule"),
         Route::get("/pd/api/v1/config/rules/key/{key}", Read, Leader, of_key).large_body().label("GetRulesByKey"),

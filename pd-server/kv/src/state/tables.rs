@@ -19,8 +19,9 @@ use super::layout::{self, KeyVersion, MarkRecord, Position, Presence};
 use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 use super::usage::{FILE_FACTOR, Usage};
 
-/// Memory for cached pages of the map. It is several times as large as the whole state of most clusters.
-const CACHE_BYTES: usize = 128 << 20;
+/// Memory for cached pages of the map. It holds the whole state of most clusters. In larger ones, it would
+/// mostly fill with records of rules, which are in memory anyway, and the kernel caches the file too.
+const CACHE_BYTES: usize = 32 << 20;
 /// A defragmentation that gains less is not worth holding up the entries.
 const GAIN_MIN: u64 = 8 << 20;
 

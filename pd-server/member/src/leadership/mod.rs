@@ -319,7 +319,10 @@ impl Leadership {
                     TransferStep::Taken(transferee) => return Ok(transferee),
                     TransferStep::Wait => {}
                     TransferStep::Ask if to.is_some_and(|to| self.loading_members().contains(&to.0)) => {
-                        last = format!("member {} is still loading its rules", to.map_or(0, |to| to.0));
+                        last = format!(
+                            "member {} is still catching up or loading its rules",
+                            to.map_or(0, |to| to.0)
+                        );
                     }
                     TransferStep::Ask => {
                         let transferee = to.map(|to| to.0).or_else(|| self.transferee());

@@ -241,6 +241,16 @@ impl Map {
         }
     }
 
+    /// True once a write will soon have to sync the map itself. Another thread can prevent that.
+    pub fn wants_sync(&self) -> bool {
+        self.unsynced_bytes.load(Ordering::Relaxed) >= UNSYNCED_BYTES_MAX.get() / 2
+    }
+
+    /// Says that another thread is about to call [`Self::sync`], so the writes so far need no further one.
+    pub fn expect_sync(&self) {
+        self.unsynced_bytes.store(0, Ordering::Relaxed);
+    }
+
     /// Makes all earlier writes durable. A failed sync ends the process.
     pub fn sync(&self) -> io::Result<()> {
         let _syncing = self.syncing.lock();

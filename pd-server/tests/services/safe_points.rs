@@ -9,7 +9,7 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 use crate::boot::bootstrap;
-use crate::etcd::{grant, put};
+use crate::etcd::put;
 use crate::heartbeats::{Heartbeats, region};
 use crate::server::{Deadline, PdConnection, Server};
 use crate::skewed_group::SkewedGroup;
@@ -139,13 +139,11 @@ async fn a_transaction_is_reported_with_its_keyspace() {
         let keyspace = json!({"name": name, "config": {"gc_management_type": "keyspace_level"}});
         assert_eq!(server.http_json("POST", "/pd/api/v2/keyspaces", &keyspace).await.0, 200);
     }
-    let channel = server.channel().await;
-    let lease = grant(&channel, TTL_S).await;
-    let mut etcd = KvClient::new(channel);
-    // The first keyspace does not exist.
+    let mut etcd = KvClient::new(server.channel().await);
+    // The first keyspace does not exist. A record without a lease matters most, because it never expires.
     for keyspace_id in [99, 2] {
         let key = format!("/keyspaces/tidb/{keyspace_id}{MIN_START_TS}a");
-        etcd.put(proto::etcdserverpb::PutRequest { lease, ..put(&key, HOUR.to_string()) }).await.unwrap();
+        etcd.put(put(&key, HOUR.to_string())).await.unwrap();
     }
     let text = "TiDB server a is blocking garbage collection in keyspace 2 (running)";
     server.wait_for("/pd/api/v2/health", |health| health.to_string().contains(text)).await;

@@ -330,6 +330,7 @@ impl Machine {
     /// If a defragmentation replaces the tables meanwhile, its copy is already durable.
     fn begin_sync(&mut self) -> Flusher {
         self.synced = Instant::now();
+        self.tables.expect_sync();
         let (tables, shared) = (Arc::clone(&self.tables), Arc::clone(&self.shared));
         Box::new(move || {
             let began = Instant::now();
@@ -404,7 +405,7 @@ impl StateMachine for Machine {
     }
 
     fn wants_flush(&self) -> bool {
-        self.synced.elapsed() >= SYNC_INTERVAL
+        self.synced.elapsed() >= SYNC_INTERVAL || self.tables.wants_sync()
     }
 
     fn snapshot(&mut self) -> io::Result<SnapshotWriter> {

@@ -65,9 +65,6 @@ fn check_derived(view: &StateView, former: Option<&StateView>) {
         let attached: Vec<_> = all.iter().filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect();
         assert_eq!(view.attached(lease), attached, "of lease {lease}");
     }
-    let mut saved = Vec::new();
-    view.visit_attached(b"", |key| saved.push(Bytes::copy_from_slice(key))).unwrap();
-    assert!(saved.iter().eq(all.iter().filter(|kv| kv.lease != 0).map(|kv| &kv.key)), "{saved:?}");
     if let Some(former) = former {
         assert_eq!(view.hash(None), former.hash(None));
     }

@@ -128,12 +128,6 @@ impl Tables {
         Ok(self.write(outdated)?)
     }
 
-    /// Calls `visit` with each key that has this prefix and is attached to a lease, in order.
-    pub(super) fn visit_attached(&self, prefix: &[u8], mut visit: impl FnMut(&[u8])) -> io::Result<()> {
-        let mut entries = entries_below(&self.map.view()?, &[layout::LEASE_OF, prefix].concat())?;
-        entries.try_for_each(|entry| entry.map(|entry| visit(&entry.key()[layout::LEASE_OF.len()..])))
-    }
-
     pub(super) fn revision(&self) -> Revision {
         Revision(self.revision.load(Ordering::Acquire))
     }
@@ -174,6 +168,15 @@ impl Tables {
     /// Makes everything that was written so far durable.
     pub(super) fn sync(&self) -> io::Result<()> {
         self.map.sync()
+    }
+
+    /// See [`Map::wants_sync`].
+    pub(super) fn wants_sync(&self) -> bool {
+        self.map.wants_sync()
+    }
+
+    pub(super) fn expect_sync(&self) {
+        self.map.expect_sync();
     }
 
     pub(super) fn bytes_on_disk(&self) -> io::Result<u64> {

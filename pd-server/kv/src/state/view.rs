@@ -361,12 +361,6 @@ impl StateView {
         self.shared.tables.load().attachments.of(lease)
     }
 
-    /// Calls `visit` with each key that has this prefix and is attached to a lease, in order. It reads no other
-    /// keys, so clients that are gone cost nothing.
-    pub fn visit_attached(&self, prefix: &[u8], visit: impl FnMut(&[u8])) -> Result<(), KvError> {
-        Ok(self.shared.tables.load_full().visit_attached(prefix, visit)?)
-    }
-
     /// Whether a lease can take one more key without exceeding `bytes_max` bytes of keys.
     pub(crate) fn can_attach(&self, lease: u64, key: &Bytes, bytes_max: usize) -> bool {
         self.shared.tables.load().attachments.can_take(lease, key, bytes_max)

@@ -497,13 +497,16 @@ pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<OldestNeed
     Ok(oldest)
 }
 
-/// The keyspaces that have a barrier or a running TiDB server, whose record is attached to its lease. Idle
-/// keyspaces have neither, and most are idle.
+/// The keyspaces that have a barrier or the record of a TiDB server. Idle keyspaces have neither, and most
+/// are idle.
 fn keyspaces_with_needs(kv: &Kv, keys: &Keys) -> Result<BTreeSet<u32>, KvError> {
     use pd_kv::keys::{TIDB_KEYSPACES, keyspace_after, keyspace_of_min_start_ts};
 
     let (mut found, barriers) = (BTreeSet::new(), keys.service_safe_points_of_keyspaces());
-    kv.visit_attached(TIDB_KEYSPACES, |key| found.extend(keyspace_of_min_start_ts(key)))?;
+    kv.visit(&KeyRange::prefix(TIDB_KEYSPACES), kv.revision(), |record| {
+        found.extend(keyspace_of_min_start_ts(&record.key));
+        ControlFlow::Continue(())
+    })?;
     kv.visit(&KeyRange::prefix(barriers.clone()), kv.revision(), |record| {
         let barrier = keyspace_after(&barriers, &record.key).filter(|(_, id)| *id != GC_WORKER.as_bytes());
         found.extend(barrier.map(|(keyspace_id, _)| keyspace_id));

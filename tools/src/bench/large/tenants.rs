@@ -43,9 +43,10 @@ pub async fn create_keyspace(client: &ApiClient, id: u32) -> Result<()> {
     client.send(Method::GET, &format!("{KEYSPACES}/{id}"), String::new()).await.map_err(|_| error)
 }
 
-/// Requests tokens once for the group `default` of each of these keyspaces, on a new connection.
+/// Requests tokens once for the group `default` of each of these keyspaces, on a new connection. It reports no
+/// consumption, so the groups stay idle.
 pub async fn request_tokens(server: &BenchedServer, keyspaces: RangeInclusive<u32>) -> Result<()> {
-    TokenStream::open(server.channel().await?).await?.request(keyspaces).await
+    TokenStream::open(server.channel().await?).await?.request(keyspaces.map(idle_tokens_of)).await
 }
 
 /// Runs one TiDB for each of the first `busy` keyspaces. Their requests are spread over the period.
@@ -68,7 +69,7 @@ pub async fn keep_busy(load: &Load, busy: u32) -> Result<Infallible> {
                     Some(stream) => stream,
                     None => TokenStream::open(channel(leader, id)?).await?,
                 };
-                stream.request(id..=id).await?;
+                stream.request([tokens_of(id)]).await?;
                 open = Some(stream);
                 Ok(())
             };
@@ -92,11 +93,11 @@ impl TokenStream {
         Ok(TokenStream { requests, responses: opened?.into_inner() })
     }
 
-    async fn request(&mut self, keyspaces: RangeInclusive<u32>) -> Result<()> {
+    async fn request(&mut self, requests: impl IntoIterator<Item = TokenBucketRequest>) -> Result<()> {
         let request = TokenBucketsRequest {
-            client_unique_id: u64::from(*keyspaces.start()) + 1,
+            client_unique_id: 1,
             target_request_period_ms: TOKEN_PERIOD.as_secs() * 1_000,
-            requests: keyspaces.map(tokens_of).collect(),
+            requests: requests.into_iter().collect(),
         };
         let groups = request.requests.len();
         self.requests.send(request).await?;
@@ -106,6 +107,10 @@ impl TokenStream {
         ensure!(granted == groups, "{granted} of {groups} groups got tokens");
         Ok(())
     }
+}
+
+fn idle_tokens_of(keyspace: u32) -> TokenBucketRequest {
+    TokenBucketRequest { consumption_since_last_request: None, ..tokens_of(keyspace) }
 }
 
 /// The request of a tenant that reads and writes at 200 request units per second.

@@ -909,7 +909,7 @@ export interface WhyTable {
   next: string[];
   /** Its rows and indexes, at most the 100 largest. */
   parts: TablePart[];
-  /** At most 20 of the rules that apply to it. Their states and `unmet` count only the Regions of this table. */
+  /** At most 20 of the rules that apply to it. Their states count only the Regions of this table, and `unmet` only the listed rules. */
   rules: RuleList;
   /** The same steps, each with its purpose or condition. Missing if an older version responds. */
   steps: Step[];

@@ -90,7 +90,7 @@ limits! {
     /// Threads that read long ranges. A thousand stores may ask concurrently, and timestamps need the CPUs
     /// too.
     long_reads: Budget::of_permits("long-reads", 4),
-    /// Passes over many Regions, rules or events. Streamed lists have a budget of their own.
+    /// Passes over many Regions or rules. Streamed lists have a budget of their own.
     region_passes: Budget::of_permits("region-passes", 4),
     /// Questions to the planner: enough for a few people, and too few to delay heartbeats.
     questions: Budget::of_permits("questions", 8),

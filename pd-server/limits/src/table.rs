@@ -71,7 +71,7 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("duration of a write under `/pd/api/v2`", Any, Time(SLOW_REQUEST_MAX), "`BUSY`"),
 
         ("reads of long key ranges", Any, Total(&limits.long_reads), "wait"),
-        ("passes over many Regions, rules or events", Any, Total(&limits.region_passes), "wait"),
+        ("passes over many Regions or rules", Any, Total(&limits.region_passes), "wait"),
         ("requests for `why`, `loss` and `map`", Any, Total(&limits.questions), "`BUSY`"),
         ("forecasts", Any, Total(&limits.forecasts), "`BUSY`"),
         ("planning time of a forecast", Any, Time(FORECAST_PLANNING_MAX), "it shows the first moves"),

@@ -1,6 +1,6 @@
 //! The types of our own HTTP API, under `/pd/api/v2`, with one module per resource. The server, the web page,
-//! `pd-ctl` and the OpenAPI document use them. The module [`json`] holds the decoder for request bodies and
-//! for the files of `pd-ctl`.
+//! `pd-ctl` and the OpenAPI document use them. Those that the server's lower crates need too are defined in
+//! [`formats`], and exported here.
 //!
 //! Times are in milliseconds since 1970 (`_ms`). Unknown values are `null`, never 0. IDs of members and of
 //! the cluster are strings, because they are random 64-bit numbers, and numbers in a browser are exact only
@@ -10,18 +10,13 @@
 //! has `#[serde(default)]`, and a reader accepts codes and severities that it does not know. It leaves out a
 //! [`Subject`] of an unknown kind.
 
-mod audit;
 mod balance;
-mod cluster_keys;
 mod code;
-mod config;
 mod error;
 mod event;
 mod forecast;
-mod hand_back;
 mod health;
 mod heat;
-pub mod json;
 mod loss;
 mod map;
 mod member;
@@ -29,39 +24,28 @@ mod mute;
 mod operator;
 mod rule;
 mod shadow;
-mod skipping;
-mod snapshot_file;
 mod stats;
-mod step;
-mod stop;
 mod store;
 mod table;
 mod view;
 mod why;
 
-pub use audit::{AuditChange, AuditEntry, AuditList};
 pub use balance::{BalanceAccount, BalanceCost, BalanceEffect, BalancePeriod};
-pub use cluster_keys::ClusterKeys;
 pub use code::Code;
-pub use config::{ConfigItem, ConfigOrigin, ConfigView};
 pub use error::ApiError;
 pub use event::{Event, EventKind, EventList};
 pub use forecast::{Forecast, ForecastCause, ForecastLoad, ForecastRegion, ForecastStore};
-pub use hand_back::{EtcdLog, HandBack, HandBackRequest, HandedBack, NamedMember};
+pub use formats::*;
 pub use health::{Check, CheckCause, Health, ReportProgress, Severity, Subject, Work};
 pub use heat::{HeatMap, HotRegion};
 pub use loss::StoreLoss;
 pub use map::{Heat, HeatLane, KeyMap, Trouble};
-pub use member::{LeaderChange, MemberList, MemberRole, MemberRow, SafePoint, TidbServer, TimestampState};
+pub use member::{MemberList, MemberRole, MemberRow, SafePoint, TidbServer, TimestampState};
 pub use mute::{Mute, MuteList, MuteRequest};
 pub use operator::{OperatorGain, OperatorList, OperatorRate, OperatorRow, OperatorState};
 pub use rule::{RuleList, RuleRow};
-pub use shadow::{SHADOW_HEADER, ShadowReport, ShadowState};
-pub use skipping::{IDS_SKIPPED, KEYSPACES_MAX, continue_above};
-pub use snapshot_file::{RESTORED_FILE, SnapshotEncoder, SnapshotHead, SnapshotReader, check_snapshot};
+pub use shadow::{SHADOW_HEADER, ShadowReport};
 pub use stats::{Figure, Stats};
-pub use step::{Step, without_comment};
-pub use stop::{Hold, HoldList, HoldRequest, StopCheck};
 pub use store::{LimitRow, Liveness, NodeState, StoreList, StoreRow, StoreState};
 pub use table::{TableList, TablePart, TableRange, TableRow, TableStore, TableTotals, WhyTable};
 pub use view::View;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::words;
+use crate::{LeaderChange, words};
 
 /// All members, and information about the leader.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -102,21 +102,6 @@ pub struct MemberRow {
     pub free_bytes: Option<u64>,
     /// When it last responded, in ms since 1970.
     pub last_heard_ms: Option<u64>,
-}
-
-/// A leader change that this member observed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LeaderChange {
-    /// When this member learned of the new leader, in ms since 1970.
-    pub at_ms: u64,
-    /// The previous leader.
-    pub from: Option<String>,
-    /// The new leader.
-    pub to: String,
-    /// The term of the new leader.
-    pub term: u64,
-    /// Time without a known leader, in milliseconds.
-    pub gap_ms: Option<u64>,
 }
 
 /// The state of timestamps.

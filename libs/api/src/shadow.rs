@@ -3,21 +3,10 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Forecast;
+use crate::{Forecast, ShadowState};
 
 /// Marks every response of a shadow. Its value is a sentence for people.
 pub const SHADOW_HEADER: &str = "pd-shadow";
-
-/// The source and the age of a shadow's data.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ShadowState {
-    /// The URL in `--shadow`.
-    pub of: String,
-    /// When the oldest part of the data was read, in ms since 1970.
-    pub read_ms: u64,
-    /// Why the last attempt to read failed. Null if it succeeded.
-    pub error: Option<String>,
-}
 
 /// What a switch from tikv/pd to this server would do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use api::LeaderChange;
+use formats::LeaderChange;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
 use pd_kv::wall_clock::now_ms;

@@ -425,7 +425,7 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
         let name = entry.map_err(unusable)?.file_name();
         // Some file systems put `lost+found` or hidden entries, such as `.snapshot`, into each new volume.
         let is_known =
-            [LOCK, RECORD_DRAFT, api::RESTORED_FILE, "lost+found"].iter().any(|known| name == *known);
+            [LOCK, RECORD_DRAFT, formats::RESTORED_FILE, "lost+found"].iter().any(|known| name == *known);
         if !is_known && !name.as_encoded_bytes().starts_with(b".") {
             let found = name.to_string_lossy().into_owned();
             return Err(DataDirError::Foreign { path: path.to_path_buf(), found });

@@ -6,9 +6,9 @@
 
 use std::ops::Range;
 
-use api::ClusterKeys;
-pub use api::KEYSPACES_MAX;
 use bytes::Bytes;
+use formats::ClusterKeys;
+pub use formats::KEYSPACES_MAX;
 
 /// The cluster ID: 8 bytes big-endian. This is the only key of PD outside `/pd/{cluster id}`.
 pub const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
@@ -334,7 +334,7 @@ impl Keys {
         self.under("switch/old_members")
     }
 
-    /// Exists once this group has stopped for good: JSON [`api::HandedBack`].
+    /// Exists once this group has stopped for good: JSON [`formats::HandedBack`].
     pub fn handed_back(&self) -> Bytes {
         self.under(HANDED_BACK)
     }

@@ -11,9 +11,9 @@ use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use api::{IDS_SKIPPED, RESTORED_FILE, SnapshotReader, continue_above};
 use bytes::Bytes;
 use disk::Cipher;
+use formats::{IDS_SKIPPED, RESTORED_FILE, SnapshotReader, continue_above};
 use prost::Message;
 use proto::mvccpb;
 use serde::{Deserialize, Serialize};
@@ -363,7 +363,7 @@ pub fn halted(config: Option<&Bytes>) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use api::{SnapshotEncoder, SnapshotHead};
+    use formats::{SnapshotEncoder, SnapshotHead};
 
     use super::*;
 

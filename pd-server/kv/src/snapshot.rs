@@ -1,13 +1,13 @@
 //! Encodes the newest version of each key as a snapshot file, from which [`restore`](crate::restore) starts a
-//! new group. `api::SnapshotEncoder` describes the format.
+//! new group. `formats::SnapshotEncoder` describes the format.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use api::{ClusterKeys, SnapshotEncoder, SnapshotHead};
 use disk::Cipher;
+use formats::{ClusterKeys, SnapshotEncoder, SnapshotHead};
 use prost::Message;
 use proto::mvccpb;
 

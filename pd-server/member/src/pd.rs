@@ -164,7 +164,7 @@ impl Pd {
         startup.prepare(&facts, &clock).await?;
         let (regions, regions_thread) = Regions::start(data_dir.path(), data_dir.space())?;
         let (machine, view) = open_state(&data_dir).await?;
-        if let Some(replaced) = replaced.filter(|_| !config.data_dir.join(api::RESTORED_FILE).exists()) {
+        if let Some(replaced) = replaced.filter(|_| !config.data_dir.join(formats::RESTORED_FILE).exists()) {
             replaced.check_place(&config, &view, waiting).await?;
         }
 

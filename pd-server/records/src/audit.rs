@@ -10,8 +10,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use api::{AuditChange, AuditEntry, AuditList};
 use disk::Cipher;
+use formats::{AuditChange, AuditEntry, AuditList};
 use parking_lot::Mutex;
 use pd_kv::audit_record::Change;
 use pd_kv::data_dir::AUDIT_LOGS;

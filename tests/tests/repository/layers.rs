@@ -10,8 +10,9 @@ use crate::root;
 
 /// Directories, from the lowest layer to the highest. A crate belongs to the innermost one that contains it.
 /// It and its tests may use the crates of lower layers and of that directory, where cargo forbids cycles.
-const LAYERS: [&[&str]; 7] = [
-    &["libs/api", "libs/disk", "libs/input", "libs/tls", "proto"],
+const LAYERS: [&[&str]; 8] = [
+    &["libs/disk", "libs/formats", "libs/input", "libs/tls", "proto"],
+    &["libs/api"],
     &["dashboard", "pd-client", "raft-core", "scheduler"],
     &["pd-ctl", "tests/models"],
     &["tests/testkit"],
@@ -113,6 +114,15 @@ fn the_modules_of_a_member_use_only_lower_ones() -> Result<()> {
 
 fn words(text: &str) -> Vec<&str> {
     text.split(|it: char| !it.is_alphanumeric() && it != '_').filter(|word| !word.is_empty()).collect()
+}
+
+/// Otherwise rewording a health check would rebuild the whole server.
+#[test]
+fn the_crates_below_the_diagnosis_do_not_link_the_health_checks() -> Result<()> {
+    let tree = cargo("tree -p pd-cluster -p pd-front -e normal,dev --prefix none --format {p}")?;
+    let used: Vec<&str> = tree.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    ensure!(used.contains(&"formats") && !used.contains(&"api"), "{tree}");
+    Ok(())
 }
 
 #[test]

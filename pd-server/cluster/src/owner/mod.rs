@@ -81,7 +81,7 @@ pub(crate) struct OwnerParts {
     pub recovery: Arc<UnsafeRecovery>,
     pub metrics: Arc<Metrics>,
     pub load: Arc<OwnerLoad>,
-    pub holds: Vec<api::Hold>,
+    pub holds: Vec<formats::Hold>,
     pub tally: Arc<Mutex<OperatorTally>>,
 }
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Hold, HoldList, StopCheck};
 use arc_swap::ArcSwap;
+use formats::{Hold, HoldList, StopCheck};
 use pd_kv::keys::Keys;
 use pd_kv::state::{Kv, KvError, Op, run_to_completion};
 use pd_records::tso::WallClock;

@@ -1,6 +1,6 @@
 //! Checks whether stores may stop, and puts the result into words.
 
-use api::{Step, StopCheck};
+use formats::{Step, StopCheck};
 use input::number_text::count;
 use pd_limits::Passes;
 use scheduler::{Absence, EndangeredRegion, Purpose, Serving, StopVerdict, StoreId};

@@ -1,6 +1,6 @@
 //! The calls that every member serves itself. Clients use the first two to find the leader.
 
-use api::NamedMember;
+use formats::NamedMember;
 use pd_front::Policy;
 use pd_kv::keys::Keys;
 use pd_kv::state::Phase;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use api::HandedBack;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use disk::Space;
+use formats::HandedBack;
 use parking_lot::Mutex;
 use pd_limits::REVISION_BYTES_MAX;
 use raft_core::{Durations, Tally};

@@ -8,8 +8,8 @@ mod conversions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{EtcdLog, HandBack, HandBackRequest, HandedBack, NamedMember};
 use bytes::Bytes;
+use formats::{EtcdLog, HandBack, HandBackRequest, HandedBack, NamedMember};
 use futures::future::join_all;
 use pd_kv::keys::Keys;
 use pd_kv::state::{Compare, Kv, KvError, Op, Phase, StagedWrites, Txn, Writer, in_parts};

@@ -14,8 +14,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use api::EtcdLog;
 use etcd_files::{Contents, Log};
+use formats::EtcdLog;
 use parking_lot::Mutex;
 use pd_decisions::switch::{FileAction, Owner};
 use pd_kv::keys::{self, Keys};

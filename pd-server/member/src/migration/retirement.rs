@@ -1,8 +1,8 @@
 //! What a group that stops for good leaves to tikv/pd.
 
-use api::{HandedBack, NamedMember};
 use bytes::Bytes;
 use etcd_files::Contents;
+use formats::{HandedBack, NamedMember};
 use pd_client::old_group::{RETURNED, is_for_tikv_pd};
 use pd_kv::keys;
 use pd_kv::state::{KeyRange, KeyValue, Kv, KvError, Writer};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::ShadowState;
 use bytes::Bytes;
+use formats::ShadowState;
 use parking_lot::Mutex;
 use pd_client::old_group::{Checklist, OldGroup, settings_obstacle};
 use pd_kv::keys::Keys;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fs, io};
 
-use api::RESTORED_FILE;
+use formats::RESTORED_FILE;
 use pd_decisions::start::{LogEnd, Objection, Replay, Sighting};
 use pd_kv::PD_GROUP;
 use pd_kv::data_dir::DataDir;

@@ -140,7 +140,7 @@ impl<'a> Startup<'a> {
             true => Log::Written,
             false => Log::Missing,
         };
-        if !matches!(log, Log::Written) && !data_dir.path().join(api::RESTORED_FILE).exists() {
+        if !matches!(log, Log::Written) && !data_dir.path().join(formats::RESTORED_FILE).exists() {
             waiting.set_empty();
         }
         // --join may be outdated, and one of the initial members may already be in a group.

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use api::RESTORED_FILE;
+use formats::RESTORED_FILE;
 use pd_kv::restore::RestoredSnapshot;
 use pd_kv::state::StateView;
 use pd_records::address;

@@ -1,7 +1,7 @@
 //! Shows where each value comes from, which helps when a setting does not have the value that someone
 //! expects.
 
-use api::{ConfigItem, ConfigOrigin};
+use formats::{ConfigItem, ConfigOrigin};
 use serde_json::Value;
 
 use super::kind::to_kept;

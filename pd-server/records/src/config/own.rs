@@ -77,7 +77,7 @@ pub(super) fn store_limits(value: &Value) -> Result<Value, String> {
 pub(super) fn schedulers(value: &Value) -> Result<Value, String> {
     let form = "a list of objects with type, and args, disable and args-payload where needed, is expected";
     let text = value.is_array().then(|| value.to_string()).ok_or(form)?;
-    let mut entries: Vec<SchedulerEntry> = api::json::read(text.as_bytes()).map_err(|_| form)?;
+    let mut entries: Vec<SchedulerEntry> = formats::json::read(text.as_bytes()).map_err(|_| form)?;
     entries.iter_mut().for_each(|entry| entry.kind = input::plain(&entry.kind));
     bounded(entries.len(), SCHEDULERS_MAX)?;
     let hidden = entries.iter().find_map(|entry| Some((&entry.kind, input::invisible(&entry.kind)?)));

@@ -471,7 +471,7 @@ fn settings_without_effect_are_listed_with_their_values() {
     let reported: Vec<_> = settings
         .unapplied()
         .into_iter()
-        .map(|one| (one.name, one.value, api::Step::actions(&one.undo)))
+        .map(|one| (one.name, one.value, formats::Step::actions(&one.undo)))
         .collect();
     let line = |name, value: &str, undo: &str| (name, value.to_owned(), vec![undo.to_owned()]);
     let expected = [

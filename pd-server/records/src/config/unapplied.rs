@@ -1,6 +1,6 @@
 //! Settings that are accepted but have no effect yet.
 
-use api::Step;
+use formats::Step;
 use scheduler::SchedulerName;
 use serde::Deserialize;
 use serde_json::Value;

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{field, read, read_strict};
-use crate::{MuteRequest, Subject};
+use crate::HoldRequest;
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
@@ -98,10 +98,16 @@ fn an_error_names_the_field_and_the_line() {
 
 #[test]
 fn enums_and_structs_that_deny_unknown_fields_work() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    enum Subject {
+        Store(u64),
+        Region(u64),
+    }
     assert_eq!(read::<Subject>(br#"{"store": 4}"#).unwrap(), Subject::Store(4));
     assert!(read::<Subject>(br#"{"store": 4, "region": 5}"#).is_err());
     assert!(
-        read::<MuteRequest>(br#"{"zzz": 1}"#).unwrap_err().problem().starts_with("unknown field \"zzz\"")
+        read::<HoldRequest>(br#"{"zzz": 1}"#).unwrap_err().problem().starts_with("unknown field \"zzz\"")
     );
 }
 

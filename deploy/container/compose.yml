@@ -1,9 +1,9 @@
 # A group of three and three stores on one machine, to look at:
 #   make package
-#   docker build -f deploy/container/Containerfile -t pd-rs:1.1.0 . && docker compose -f deploy/container/compose.yml up
+#   docker build -f deploy/container/Containerfile -t pd-rs:1.2.0 . && docker compose -f deploy/container/compose.yml up
 # (The minimal image does as well: see the Containerfile.) The page is at http://127.0.0.1:2379/dashboard then.
 x-pd: &pd
-  image: pd-rs:1.1.0
+  image: pd-rs:1.2.0
   # With `on-failure`, nothing would start after a restart of Docker or of the machine. Docker makes no exception for exit
   # codes, so a member that exits with 78, such as one that was removed, is restarted until you stop it.
   restart: unless-stopped
@@ -14,7 +14,7 @@ x-pd: &pd
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 x-store: &store
-  image: pd-rs:1.1.0
+  image: pd-rs:1.2.0
   entrypoint: [/store]
   restart: unless-stopped
   stop_grace_period: 30s

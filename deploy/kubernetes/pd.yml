@@ -71,7 +71,7 @@ spec:
                 matchLabels: {app: pd}
       containers:
         - name: pd
-          image: pd-rs:1.1.0
+          image: pd-rs:1.2.0
           imagePullPolicy: IfNotPresent
           command: [/pd-server]
           args:

@@ -56,7 +56,7 @@ spec:
                   matchLabels: {app: store}
       containers:
         - name: store
-          image: pd-rs:1.1.0
+          image: pd-rs:1.2.0
           imagePullPolicy: IfNotPresent
           command: [/store]
           args:

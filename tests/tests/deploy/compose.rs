@@ -137,7 +137,7 @@ fn a_mistake_in_the_compose_file_is_seen() -> Result<()> {
         ("\"pd-1:/data\"", "\"pd-2:/data\""),
         ("\"pd-1:/data\"", "\"pd-9:/data\""),
         ("127.0.0.1:2379:2379", "127.0.0.1:2379:9999"),
-        ("image: pd-rs:1.1.0", "image: pd-rs"),
+        ("image: pd-rs:1.2.0", "image: pd-rs"),
     ] {
         ensure!(shipped.contains(before), "{before} stands nowhere");
         let compose = Compose::read(|text| text.replace(before, after))?;

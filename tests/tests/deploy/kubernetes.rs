@@ -267,7 +267,7 @@ fn a_mistake_in_the_manifests_is_seen() -> Result<()> {
         ("$(POD_NAME).store.", "$(POD_NAME).stores."),
         ("serviceName: store", "serviceName: stores"),
         ("maxUnavailable: 1", "maxUnavailable: 2"),
-        ("image: pd-rs:1.1.0", "image: pd-rs"),
+        ("image: pd-rs:1.2.0", "image: pd-rs"),
     ] {
         let shipped = Manifests::read(|text| text)?;
         let changed = Manifests::read(|text| text.replace(before, after))?;

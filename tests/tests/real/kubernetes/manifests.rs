@@ -6,8 +6,8 @@ use super::control_plane::{Object, get, kubectl};
 use super::sandbox::CHECKOUT;
 use super::{delete_pods, form_a_group, lose, pod, pods, wait_for, with_kubernetes};
 
-const IMAGE: &str = "pd-rs:1.1.0";
-const MINIMAL: &str = "pd-rs:1.1.0-minimal";
+const IMAGE: &str = "pd-rs:1.2.0";
+const MINIMAL: &str = "pd-rs:1.2.0-minimal";
 
 async fn pd_ctl(line: &str) -> Result<String> {
     pod::exec(&get("pods/pd-0").await?, format!("/pd-ctl {line}").split(' ')).await

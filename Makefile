@@ -8,10 +8,22 @@ CASE ?=
 T ?=
 REAL ?=
 PD ?=
+export TAG ?=
+SHARD ?= 1/1
 # The last release.
-BASE ?= 4ced2d86
+BASE ?= fe295af9
 # One test per core for each group in .config/nextest.toml.
 JOBS ?= $(shell echo $$((3 * $$(nproc))))
+
+# In CI, a test fails if a program that it needs is missing. Elsewhere it is skipped.
+ifeq ($(CI),true)
+# There is no earlier build that incremental compilation could use.
+export CARGO_INCREMENTAL ?= 0
+# Nobody debugs these programs, and panics name their line anyway.
+export CARGO_PROFILE_TEST_DEBUG ?= false
+# With several units, optimised crates need a second pass, and the others repeat more inline functions.
+export CARGO_PROFILE_TEST_CODEGEN_UNITS ?= 1
+endif
 
 # The checks of the whole workspace share one build, so switching between them compiles nothing again. Clippy is its
 # compiler for the crates of this repository, because `cargo clippy` would process them and all dependencies a second
@@ -24,8 +36,15 @@ BUILD_ALL = $(BUILD) --lib --bins --tests
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAMS := $(TARGET)/debug
 BUILD_MESSAGES = $(BUILD_ALL) --quiet --message-format=json
-NEXTEST = $(WITH_CLIPPY) tools/scripts/nextest run $(CRATES) --cargo-quiet
-RUN_TESTS = $(NEXTEST) --test-threads $(JOBS)
+# Everything that the tests of the crate `tests` run.
+BUILD_PROGRAMS = $(BUILD) $(addprefix --bin ,pd-server pd-ctl store playground)
+WITH = tools/scripts/with
+NEXTEST = $(WITH_CLIPPY) $(WITH) cargo-nextest cargo nextest
+RUN_TESTS = $(NEXTEST) run $(CRATES) --cargo-quiet --test-threads $(JOBS)
+RUN_IGNORED = $(RUN_TESTS) --run-ignored only --status-level pass
+ARCHIVE = $(TARGET)/tests.tar.zst
+RELEASED = $(abspath $(TARGET)/releases/$(BASE))
+VERSION = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml)
 # nextest rejects these among the arguments of a test program.
 NO_CAPTURE = --nocapture --no-capture
 TEST_ARGS = $(filter-out $(NO_CAPTURE),$(ARGS))
@@ -59,29 +78,73 @@ build-and-prepare: formatted
 	@tools/scripts/setup --check 2>/dev/null || tools/scripts/setup
 	@nice tools/scripts/prepare-tests & built=0; $(BUILD_ALL) || built=$$?; wait $$!; exit $$built
 
-.PHONY: test-real
-test-real: ## Test with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
-	@$(BUILD) --bin pd-server --bin pd-ctl --bin store --test real
-	@REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(NEXTEST) --test real --no-capture -- --ignored --skip soak:: $(T) $(TEST_ARGS)
+.PHONY: test-archive
+test-archive: formatted ## Do the gate's build, lints and doctests, and pack the tests into target/tests.tar.zst
+	@tools/scripts/setup
+	@$(MAKE) --no-print-directory lint
+	$(CARGO) test $(CRATES) --doc --quiet
+	@$(NEXTEST) archive $(CRATES) --cargo-quiet --archive-file $(ARCHIVE)
 
-.PHONY: soak
-soak: ## Run the real TiKV and TiDB under load and faults for two hours: REAL=DIR, MINUTES=30
-	@$(BUILD) --bin pd-server --bin pd-ctl --test real
-	@REAL='$(or $(realpath $(REAL)),$(REAL))' $(NEXTEST) --test real --no-capture -- --ignored soak::
+# The programs must be where they were built, because the tests know their paths. Some tests call cargo offline.
+.PHONY: test-shard
+test-shard: ## Run a part of the packed tests, in a checkout with the same path: SHARD=1/4
+	@tools/scripts/prepare-tests
+	@cargo fetch --locked --quiet
+	@$(NEXTEST) run --archive-file $(ARCHIVE) --extract-to . --extract-overwrite --test-threads $(JOBS) --partition count:$(SHARD) $(ARGS)
 
 IS_CRATE = $(filter path+%,$(shell cargo pkgid -p '$(T)' 2>/dev/null))
 ONE_OPTIONS = $(if $(filter $(NO_CAPTURE),$(ARGS)),--no-capture,--test-threads $(JOBS) --status-level pass)
+# Only the crate `tests` runs the programs of other crates.
+CLUSTER_TESTS = $(patsubst tests/tests/%,--test=%,$(wildcard tests/tests/*))
+RUNS_PROGRAMS = $(if $(filter --package=% --test=%,$(SELECTED)),$(filter $(CLUSTER_TESTS),$(SELECTED)),all)
+SELECTED_CRATE = $(if $(filter tests,$(T)),$(CRATES),--package=$(T))
+SELECTED = $(if $(IS_CRATE),$(SELECTED_CRATE),$(shell tools/scripts/find-tests '$(T)' $(CRATES)))
 
 .PHONY: one
 one: ## Run the tests of a crate, or those whose name contains a text: T=name, ARGS="--ignored --nocapture"
 	@$(if $(T),,$(error name a test: make one T=name))
-	@$(BUILD) --bins --tests
-	@$(NEXTEST) $(ONE_OPTIONS) -E '$(if $(IS_CRATE),package(=$(T)),test(~$(T)))' -- $(TEST_ARGS)
+	@$(if $(RUNS_PROGRAMS),$(BUILD_PROGRAMS))
+	@$(NEXTEST) run $(SELECTED) $(ONE_OPTIONS) -E '$(if $(IS_CRATE),package(=$(T)),test(~$(T)))' -- $(TEST_ARGS)
 
-# Only the crate `tests` runs the programs of other crates.
-ifneq ($(and $(filter-out tests,$(T)),$(IS_CRATE)),)
-one: CRATES = -p $(T)
-endif
+.PHONY: test-long
+test-long: ## Run the tests that take minutes, and those that the gate shortens, at full length
+	@tools/scripts/prepare-tests
+	@$(BUILD_PROGRAMS)
+	@export EXAMPLES=20; $(RUN_TESTS) --test group --test interfaces --test stores --profile long --run-ignored all $(ARGS)
+
+.PHONY: test-packages
+test-packages: ## Build the portable package and run a cluster from it, and install the programs with cargo
+	@$(BUILD_PROGRAMS)
+	@$(RUN_IGNORED) --test deploy $(ARGS)
+
+.PHONY: last-release
+last-release: $(RELEASED) ## Build the programs of the last release, or of BASE=COMMIT, in target/releases
+$(RELEASED):
+	tools/scripts/build-release '$(BASE)' $@
+
+.PHONY: test-upgrade
+test-upgrade: export OLD_PROGRAMS ?= $(RELEASED)
+test-upgrade: $(if $(OLD_PROGRAMS),,last-release) ## Upgrade a group from the last release under load, and roll it back
+	@$(BUILD_PROGRAMS)
+	@$(RUN_IGNORED) --test group -E 'test(/^upgrade::/)' $(ARGS)
+
+.PHONY: real-programs
+real-programs: ## Download TiKV, TiDB, tikv/pd and their tools with tiup: REAL=v8.5.7 or REAL=latest
+	@tools/scripts/real-programs $(REAL)
+
+BUILD_REAL = $(BUILD) --bin pd-server --bin pd-ctl --bin store --test real
+RUN_REAL = REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(NEXTEST) run $(CRATES) --cargo-quiet --test real --no-capture -- --ignored
+
+.PHONY: test-real
+test-real: ## Test with the real TiKV and TiDB: REAL=v8.5.7, REAL=latest or REAL=DIR, PD=tikv-pd, T=name
+	@$(BUILD_REAL)
+	@$(addprefix OLD_PROGRAMS=,$(or $(OLD_PROGRAMS),$(wildcard $(RELEASED)))) $(RUN_REAL) --skip soak:: $(T) $(TEST_ARGS)
+
+.PHONY: soak
+soak: ## Run optimised members with the real TiKV and TiDB under faults for two hours: REAL=DIR, MINUTES=30, BIN_DIR=DIR
+	@$(BUILD) --test real
+	$(if $(BIN_DIR),,cargo build --profile dist)
+	@BIN_DIR='$(abspath $(or $(BIN_DIR),$(TARGET)/dist))' $(RUN_REAL) soak::
 
 .PHONY: generate
 generate: ## Rewrite all generated files
@@ -109,17 +172,34 @@ rustdoc: ## Build the documentation of all crates in target/doc, and fail on war
 	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --lib --no-deps --keep-going
 
 .PHONY: audit
-audit: ## Check the advisories, licenses and sources of all dependencies (needs cargo-deny)
-	cargo deny --workspace check
+audit: ## Check the advisories, licenses and sources of all dependencies
+	$(WITH) cargo-deny cargo deny --workspace check
 
 .PHONY: semver
-semver: ## Check that the public crates are compatible with the last release, or BASE=COMMIT (needs cargo-semver-checks)
-	cargo semver-checks -p pd-client -p raft-core --default-features --release-type minor --baseline-rev '$(BASE)'
+semver: ## Check that the public crates are compatible with the last release, or BASE=COMMIT
+	$(WITH) cargo-semver-checks cargo semver-checks -p pd-client -p raft-core --default-features --release-type minor --baseline-rev '$(BASE)'
 
 .PHONY: package
 package: ## Build a Debian package, a tarball and a tiup component in target/package: ARCH=arm64, BIN_DIR=DIR
 	@tools/scripts/setup --check
-	@ARCH="$(ARCH)" BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" tools/scripts/package
+	@ARCH="$(ARCH)" BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" $(if $(BIN_DIR),,$(WITH) cargo-zigbuild) tools/scripts/package
+
+ENGINE ?= docker
+
+.PHONY: image
+image: ## Build a container image from the programs of `make package`, and save it there: ENGINE=podman, ARGS=--build-arg=BASE=IMAGE
+	$(ENGINE) build -f deploy/container/Containerfile -t pd-rs:$(VERSION) $(ARGS) .
+	$(ENGINE) run --rm --network none pd-rs:$(VERSION) --version | grep -F $(VERSION)
+	$(ENGINE) save pd-rs:$(VERSION) | gzip -n >target/package/pd-rs_$(VERSION)_$(or $(ARCH),$(shell dpkg --print-architecture)).image.tar.gz
+
+.PHONY: check-tag
+check-tag: ## Check that a tag matches the version and the changelog: TAG=v1.2.0
+	@[ "$$TAG" = v$(VERSION) ] || { echo "error: the tag is \"$$TAG\", but Cargo.toml has the version $(VERSION)" >&2; exit 1; }
+	@grep -qxF '## $(VERSION)' CHANGELOG.md || { echo "error: CHANGELOG.md has no section $(VERSION)" >&2; exit 1; }
+
+.PHONY: fuzz
+fuzz: ## Fuzz each parser for a minute (needs nightly Rust and a C++ compiler): PARSER=http_query, ARGS=-max_total_time=600
+	@$(WITH) cargo-fuzz tools/scripts/fuzz $(ARGS)
 
 .PHONY: power-cuts
 power-cuts: ## Simulate power cuts of members and stores: ARGS="--seed 7 --cuts 2000", ARGS=--help

@@ -8,6 +8,12 @@ on:
 permissions:
   contents: read
 
+env:
+  # The release that pd-rs is compared with.
+  TESTED: v8.5.7
+  # These tests need programs that are not part of a release of TiDB.
+  OTHER_PROGRAMS: "--skip clients:: --skip kubernetes:: --skip tiup::"
+
 jobs:
   check:
     name: ${{ matrix.name }}
@@ -15,41 +21,77 @@ jobs:
       fail-fast: false
       matrix:
         include:
+          - name: real programs
+            cache: real
+            run: make real-programs last-release test-real REAL="$TESTED" ARGS="$OTHER_PROGRAMS --skip comparison::"
+          - name: newest real programs
+            cache: real
+            run: |
+              make real-programs last-release test-real REAL=latest ARGS="$OTHER_PROGRAMS --skip comparison:: --skip monitoring::"
+          - name: comparison with tikv/pd
+            cache: test
+            run: |
+              make real-programs test-real REAL="$TESTED" T=comparison::
+          - name: soak
+            cache: soak
+            run: make real-programs soak REAL="$TESTED"
+          - name: upgrade from the last release
+            cache: real
+            run: make test-upgrade
+          - name: long tests
+            cache: test
+            run: make test-long
+          - name: power cuts
+            cache: test
+            run: make power-cuts ARGS="--seed $GITHUB_RUN_NUMBER --cuts 2000"
+          - name: power cuts with encryption
+            cache: test
+            run: make power-cuts ENCRYPTED=1 ARGS="--seed $GITHUB_RUN_NUMBER --cuts 2000"
+          - name: histories of the planner
+            cache: test
+            run: make one T=the_population ARGS="--ignored --nocapture"
           - name: seeds of members
+            cache: sim
             run: make sim SEEDS=2000 ARGS="--first $((GITHUB_RUN_NUMBER * 2000))"
           - name: seeds of stores
+            cache: sim
             run: make sim SEEDS=500 STORES=1 ARGS="--first $((GITHUB_RUN_NUMBER * 500))"
           - name: seeds of holds
+            cache: sim
             run: make sim SEEDS=500 ARGS="--holds --first $((GITHUB_RUN_NUMBER * 500))"
           - name: seeds of two data centres
+            cache: sim
             run: make sim SEEDS=1000 ARGS="--sites --first $((GITHUB_RUN_NUMBER * 1000))"
           - name: seeds of recoveries
+            cache: sim
             run: make sim SEEDS=500 ARGS="--recovery --first $((GITHUB_RUN_NUMBER * 500))"
           - name: incidents
+            cache: sim
             run: make sim SEEDS=500 ARGS="--incidents --first $((GITHUB_RUN_NUMBER * 500))"
-          - name: histories of the planner
-            run: make one T=the_population ARGS="--ignored --nocapture"
+          - name: deliberate bugs
+            run: make sim-bugs
           - name: fuzzing
-            run: |
-              rustup toolchain install nightly
-              cargo install --locked cargo-fuzz
-              cargo build -p fuzz
-              for parser in $(target/debug/parser 2>&1 | tail -n +2); do
-                PARSER=$parser cargo +nightly fuzz run --fuzz-dir tests/fuzz --features libfuzzer parser -- -max_total_time=60
-              done
+            cache: fuzz
+            run: make fuzz
           - name: packages
-            run: |
-              apt-get update && apt-get install -y pipx
-              pipx install --include-deps cargo-zigbuild
-              PATH=$PATH:$HOME/.local/bin make package
+            cache: packages
+            run: make test-packages
           - name: dependencies
-            run: |
-              cargo install --locked cargo-deny
-              make audit
-    runs-on: ubuntu-latest
+            cache: audit
+            run: make audit
+    runs-on: ubuntu-24.04
     timeout-minutes: 350
-    container: rust:1.95-bookworm
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --shm-size 1g --ulimit nofile=1048576
     steps:
       - uses: actions/checkout@v4
-      - run: git config --global --add safe.directory "$PWD"
+        with:
+          # `make last-release` needs its commit.
+          fetch-depth: 0
+      - uses: ./.github/actions/prepare
+        with:
+          cache: ${{ matrix.cache }}
       - run: ${{ matrix.run }}
+      - if: failure() || cancelled()
+        uses: ./.github/actions/keep-logs

@@ -7,13 +7,13 @@ on:
 permissions:
   contents: read
 
-defaults:
-  run:
-    # Naming the shell turns on `pipefail`.
-    shell: bash
-
 jobs:
+  tests:
+    uses: ./.github/workflows/ci.yml
+
+  # Without caches, so that the packages come from nothing but the tag.
   build:
+    needs: tests
     strategy:
       matrix:
         include:
@@ -21,32 +21,17 @@ jobs:
           - {arch: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
+    env:
+      # rustup installs it at the first call of cargo.
+      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_AUTO_INSTALL: "1"
+      DEBEMAIL: ${{ vars.DEBEMAIL }}
     steps:
       - uses: actions/checkout@v4
-      - name: Check that the tag matches the version and the changelog
-        run: |
-          version=${GITHUB_REF_NAME#v}
-          grep -qxF "version = \"$version\"" Cargo.toml || { echo "::error::Cargo.toml does not have version $version"; exit 1; }
-          grep -qxF "## $version" CHANGELOG.md || { echo "::error::CHANGELOG.md has no section $version"; exit 1; }
-      - name: Install the build tools
-        run: |
-          rustup toolchain install 1.95 --profile minimal
-          rustup default 1.95
-          pipx install --include-deps cargo-zigbuild
-      - run: make package
-        env:
-          DEBEMAIL: ${{ vars.DEBEMAIL }}
-      - name: Build the image, and check that it runs
-        env:
-          ARCH: ${{ matrix.arch }}
-        run: |
-          version=${GITHUB_REF_NAME#v}
-          docker build -f deploy/container/Containerfile -t "pd-rs:$version" .
-          docker run --rm "pd-rs:$version" --version | grep -F "$version"
-          docker save "pd-rs:$version" | gzip -n >"target/package/pd-rs_${version}_$ARCH.image.tar.gz"
+      - run: make check-tag package image TAG="$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.arch }}
+          name: packages-${{ matrix.arch }}
           path: |
             target/package/*.deb
             target/package/*.tar.gz
@@ -62,6 +47,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
+          pattern: packages-*
           merge-multiple: true
       - run: sha256sum -- *.deb *.tar.gz >SHA256SUMS
       - name: Attach the files to a draft release

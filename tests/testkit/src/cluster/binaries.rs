@@ -1,4 +1,5 @@
 //! Finds the programs under test, which lie in the same target directory and profile as the running program.
+//! The variable `BIN_DIR` names another directory, such as that of an optimised build.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -52,6 +53,11 @@ pub fn printed(output: &Output) -> String {
 
 /// Returns a program of this package, or an example if `name` begins with `examples/`.
 pub fn find(package: &str, name: &str) -> Result<PathBuf> {
+    if let Some(directory) = std::env::var_os("BIN_DIR").filter(|directory| !directory.is_empty()) {
+        let program = Path::new(&directory).join(name);
+        ensure!(program.is_file(), "{} is missing. Check BIN_DIR", program.display());
+        return Ok(program);
+    }
     let here = std::env::current_exe().context("finding this program")?;
     // target/<profile>/playground, or target/<profile>/deps/<test>.
     let directory = here.ancestors().skip(1).find(|path| !path.ends_with("deps")).context("no directory")?;

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 
+const LATEST: &str = "latest";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
     Tikv,
@@ -46,20 +48,22 @@ pub enum Programs {
 }
 
 impl Programs {
-    /// `source` is a directory, or a version such as `v8.5.3` that tiup has installed.
+    /// `source` is a directory, or a version that tiup has installed, such as `v8.5.3` or `latest`.
     pub fn at(source: &str) -> Result<Programs> {
         if Path::new(source).is_dir() {
             return Ok(Programs::Directory(std::path::absolute(source)?));
         }
-        let is_version = source.strip_prefix('v').is_some_and(|rest| rest.starts_with(char::is_numeric));
         ensure!(
-            is_version,
+            source == LATEST
+                || source.strip_prefix('v').is_some_and(|rest| rest.starts_with(char::is_numeric)),
             "{source:?} is neither a directory nor a version. Name a directory with tikv-server and tidb-server, or run \
              `tiup install tikv:v8.5.3 tidb:v8.5.3` and name v8.5.3"
         );
         let home = std::env::var_os("TIUP_HOME").map(PathBuf::from);
         let home = home.or_else(|| Some(std::env::home_dir()?.join(".tiup"))).context("set TIUP_HOME")?;
-        Ok(Programs::Tiup { components: home.join("components"), version: source.to_owned() })
+        let components = home.join("components");
+        let version = if source == LATEST { newest_release(&components)? } else { source.to_owned() };
+        Ok(Programs::Tiup { components, version })
     }
 
     /// Returns the path of a file that does not belong to a release of TiDB, such as `tiup` or `kubectl`.
@@ -93,9 +97,31 @@ impl Programs {
     }
 }
 
+/// The highest installed version of TiKV, apart from nightly builds and other pre-releases.
+fn newest_release(components: &Path) -> Result<String> {
+    let installed = std::fs::read_dir(components.join("tikv")).into_iter().flatten().flatten();
+    let numbered = installed.filter_map(|entry| {
+        let name = entry.file_name().into_string().ok()?;
+        let numbers = name.strip_prefix('v')?.split('.').map(|number| number.parse().ok());
+        Some((numbers.collect::<Option<Vec<u64>>>()?, name))
+    });
+    Ok(numbered.max().context("tiup has installed no TiKV. Run `make real-programs REAL=latest`")?.1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_latest_release_has_the_highest_numbers_and_is_no_nightly_build() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        assert!(newest_release(directory.path()).is_err());
+        for version in ["v8.5.9", "v8.5.10", "v9.0.0-beta.2.pre-nightly"] {
+            std::fs::create_dir_all(directory.path().join("tikv").join(version))?;
+        }
+        assert_eq!(newest_release(directory.path())?, "v8.5.10");
+        Ok(())
+    }
 
     #[test]
     fn a_missing_program_is_reported_with_the_command_that_installs_it() -> Result<()> {

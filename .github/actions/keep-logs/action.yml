@@ -1,0 +1,18 @@
+name: Keep logs
+description: Uploads what a failed job has left behind.
+
+runs:
+  using: composite
+  steps:
+    - uses: actions/upload-artifact@v4
+      with:
+        name: logs-${{ github.job }}-${{ strategy.job-index }}-${{ github.run_attempt }}
+        # A failed test keeps its directory. A seed of the simulation repeats only with the same program.
+        path: |
+          /tmp/*/**/*.log
+          /dev/shm/cluster-*/**/*.log
+          target/nextest/*/junit.xml
+          target/sim/sim
+          tests/fuzz/artifacts
+        if-no-files-found: ignore
+        retention-days: 14

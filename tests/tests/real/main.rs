@@ -1,5 +1,5 @@
-//! Tests with the real TiKV, TiDB and their tools. They are all ignored, because CI does not have these
-//! programs, and `make test-real` runs them.
+//! Tests with the real TiKV, TiDB and their tools. They are all ignored, because the gate does not have
+//! these programs, and `make test-real` runs them.
 
 mod careless;
 mod changefeed;

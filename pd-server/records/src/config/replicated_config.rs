@@ -288,12 +288,7 @@ impl ReplicatedConfig {
     /// Settings whose value in this member's file differs from the group's value: name, file's value, group's
     /// value.
     pub fn differences(&self) -> Vec<(&'static str, Value, Value)> {
-        let now = self.now();
-        let differs = |(name, value): (&&'static str, &Value)| {
-            let kept = now.kept(name)?;
-            (kept != value).then(|| (*name, value.clone(), kept.clone()))
-        };
-        self.shared.stated.iter().filter_map(differs).collect()
+        self.now().differences(&self.shared.stated)
     }
 
     /// Edits the stored configuration in memory, and checks the result.

@@ -132,6 +132,17 @@ impl Settings {
         document::get(&self.kept, name)
     }
 
+    /// Compares only replicated settings. tikv/pd also stores its leader's own, such as the paths of its
+    /// certificates, but for those each member's file counts.
+    pub(super) fn differences(&self, stated: &Stated) -> Vec<(&'static str, Value, Value)> {
+        let differs = |setting: &'static Setting| {
+            let name = setting.name.as_str();
+            let (file, kept) = (stated.get(name)?, self.kept(name)?);
+            (file != kept).then(|| (name, file.clone(), kept.clone()))
+        };
+        catalog::replicated().filter_map(differs).collect()
+    }
+
     /// A section in its stored form, which is tikv/pd's.
     pub fn section(&self, name: &str) -> Map<String, Value> {
         self.kept(name).and_then(Value::as_object).cloned().unwrap_or_default()

@@ -288,6 +288,15 @@ fn unknown_settings_are_kept_and_impossible_values_replaced() {
 }
 
 #[test]
+fn a_members_own_setting_that_tikv_pd_has_stored_is_no_difference() {
+    let found = json!({"schedule": {"leader-schedule-limit": 9}, "security": {"cert-path": ""}});
+    let stated =
+        Stated::from([("schedule.leader-schedule-limit", json!(5)), ("security.cert-path", json!("pd.pem"))]);
+    let read = Settings::read(found.as_object().unwrap(), ConfigRecord::default(), Revision(3), &stated, 0);
+    assert_eq!(read.differences(&stated), [("schedule.leader-schedule-limit", json!(5), json!(9))]);
+}
+
+#[test]
 fn the_planner_knows_where_stores_of_the_cluster_version_split_a_region() {
     for (version, mib) in [("7.5.7", 144), ("8.3.0", 144), ("8.4.0", 384), ("9.0.0-beta.2", 384)] {
         let mut draft = draft();

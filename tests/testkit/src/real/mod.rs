@@ -80,20 +80,24 @@ pub fn stop_tikv_pd(process: &mut Process) -> Result<()> {
     process.stop(Duration::from_secs(30)).map(drop).or_else(|_| process.kill())
 }
 
+fn pd_ctl_of(group: &Cluster, tls: Option<&tls::Settings>) -> Result<PdCtl> {
+    let (mut url, mut tls_flags) = (group.endpoints().join(","), Vec::new());
+    if let Some(tls) = tls {
+        url = url.replace("http://", "https://");
+        for (flag, file) in [("--cacert", &tls.ca), ("--cert", &tls.cert), ("--key", &tls.key)] {
+            tls_flags.extend([flag.to_owned(), file.display().to_string()]);
+        }
+    }
+    Ok(PdCtl { url, tls_flags, directory: std::path::absolute(group.directory())? })
+}
+
 impl RealCluster {
     /// Checks that the programs exist and defines the PD members, without starting them.
     pub fn prepare(options: Options) -> Result<RealCluster> {
         options.programs.path(Program::Tikv)?;
         options.programs.path(Program::Tidb)?;
         let group = Cluster::prepare(Setup { stores: 0, ..options.setup.clone() })?;
-        let (mut url, mut tls_flags) = (group.endpoints().join(","), Vec::new());
-        if let Some(tls) = &options.tls {
-            url = url.replace("http://", "https://");
-            for (flag, file) in [("--cacert", &tls.ca), ("--cert", &tls.cert), ("--key", &tls.key)] {
-                tls_flags.extend([flag.to_owned(), file.display().to_string()]);
-            }
-        }
-        let pd = PdCtl { url, tls_flags, directory: std::path::absolute(group.directory())? };
+        let pd = pd_ctl_of(&group, options.tls.as_ref())?;
         let mut cluster =
             RealCluster { options, tikv: Vec::new(), tidb: Vec::new(), tools: Vec::new(), pd, group };
         (0..cluster.options.setup.members).try_for_each(|index| cluster.adapt_member(index))?;

@@ -83,6 +83,14 @@ impl Scenario {
         self.alarms.pause();
     }
 
+    /// Sets or removes the certificate of `pd-ctl`. Members that start from now on get URLs to match.
+    pub fn set_tls(&mut self, tls: Option<tls::Settings>) -> Result<()> {
+        self.cluster.pd = super::pd_ctl_of(&self.cluster.group, tls.as_ref())?;
+        self.cluster.options.tls = tls;
+        self.watch();
+        Ok(())
+    }
+
     /// Lets a new member join, and returns its index. From then on, `pd-ctl` uses only this member.
     pub async fn join_member(&mut self, name: &str) -> Result<usize> {
         let urls = self.group.endpoints();

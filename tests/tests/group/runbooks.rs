@@ -83,9 +83,9 @@ async fn the_other_site_continues_after_the_primary_is_lost() -> Result<()> {
         lost.extend((site == "east").then(|| store.id.to_string()));
     }
     let lost = lost.join(",");
-    follow(&mut cluster, commands(TWO_SITES, "Switch it on", &[])?).await?;
+    follow(&mut cluster, commands(TWO_SITES, "Turn it on", &[])?).await?;
     follow(&mut cluster, commands(TWO_SITES, "Swap the roles", &[])?).await?;
-    follow(&mut cluster, commands(TWO_SITES, "Switch it on", &[])?).await?;
+    follow(&mut cluster, commands(TWO_SITES, "Turn it on", &[])?).await?;
     let file = cluster.member(0).data().join("DR_STATE");
     eventually("DR_STATE", TIMEOUT, async || Ok(std::fs::read(&file)?)).await?;
 

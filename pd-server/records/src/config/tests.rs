@@ -459,6 +459,7 @@ fn settings_without_effect_are_listed_with_their_values() {
     let file = r"
         schedule.schedulers = [{ type = 'Adjacent-Region', args = ['1'] }]
         schedule.split-scatter-schedule-limit = 16
+        schedule.leader-schedule-policy = 'size'
         schedule.flexible-score = 1
         replication.location-labels = ['zone', 'host']
         replication.isolation-level = 'zone'
@@ -490,12 +491,26 @@ fn settings_without_effect_are_listed_with_their_values() {
             "16",
             "pd-ctl config set schedule.split-scatter-schedule-limit 4",
         ),
+        line(
+            "schedule.leader-schedule-policy",
+            "\"size\"",
+            "pd-ctl config set schedule.leader-schedule-policy count",
+        ),
     ];
     assert_eq!(reported, expected);
     assert!(Settings::first(&Stated::new()).unapplied().is_empty(), "what nobody set");
     let adopted =
         "schedule.split-scatter-schedule-limit = 0\npd-server.dashboard-address = 'http://10.0.0.1:2379'";
     assert_eq!(Settings::first(&load("", adopted).unwrap().stated).unapplied(), [], "what tikv/pd set");
+}
+
+#[test]
+fn high_space_ratio_is_reported_only_while_it_can_be_reset() {
+    let reported = |low: f64| {
+        let file = format!("schedule.high-space-ratio = 0.5\nschedule.low-space-ratio = {low}");
+        Settings::first(&load("", &file).unwrap().stated).unapplied().len()
+    };
+    assert_eq!([0.6, 0.7, 0.8].map(reported), [0, 0, 1]);
 }
 
 #[test]

@@ -68,7 +68,8 @@ impl Settings {
             let value = unapplied(setting, self.get(&setting.name)?)?;
             Some(Unapplied { name: &setting.name, value: logged(&value), undo: self.undo(setting) })
         };
-        let mut all: Vec<Unapplied> = catalog::replicated().filter_map(reported).collect();
+        let mut all: Vec<Unapplied> =
+            catalog::replicated().filter(|setting| !self.is_forced(setting)).filter_map(reported).collect();
         all.extend(self.replication_mode.missing_setting().map(|missing| Unapplied {
             name: "replication-mode.replication-mode",
             value: format!("dr-auto-sync (until replication-mode.dr-auto-sync.{missing} is set)"),
@@ -79,6 +80,13 @@ impl Settings {
         }));
         all.reverse();
         all
+    }
+
+    /// Whether another setting rules out the default. `high-space-ratio` must be below `low-space-ratio`, so
+    /// a user who lowers the latter may have to lower both.
+    fn is_forced(&self, setting: &Setting) -> bool {
+        setting.name == "schedule.high-space-ratio"
+            && setting.default.as_f64().is_some_and(|default| self.schedule.low_space_ratio <= default)
     }
 
     fn undo(&self, setting: &Setting) -> Vec<Step> {

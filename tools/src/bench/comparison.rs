@@ -11,7 +11,7 @@ use testkit::cluster::binaries;
 use super::page::{self, Compared};
 use super::plan::COMPARED_REGIONS;
 use super::report::{self, Figure, FigureTarget, Results, short};
-use super::{BenchPlan, OF_HEALTH, of_servers};
+use super::{BenchPlan, OF_HEALTH, labels, of_servers};
 
 /// A median that differs by more than this is marked, in percent.
 const EQUAL_PERCENT_MAX: f64 = 5.0;
@@ -148,7 +148,8 @@ fn row(&Figure { name, target, .. }: &Figure, other: &Side, this: &Side) -> Stri
     let (target, missed) = judged.unwrap_or_default();
     let (before, after, ratio) =
         (cell(other, before), cell(this, after), ratio.map(short).unwrap_or_default());
-    format!("{name:<32} {before:>30} {after:>30} {ratio:>8} {target:>16}{verdict}{missed}")
+    let label = labels::of(name).unwrap_or_default();
+    format!("{name:<32} {before:>30} {after:>30} {ratio:>8} {target:>16}  {label}{verdict}{missed}")
 }
 
 /// The values of one figure in all runs of one server.

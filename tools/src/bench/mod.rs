@@ -14,6 +14,7 @@ mod health;
 mod heartbeats;
 mod http;
 mod known_regions;
+mod labels;
 mod large;
 mod latency;
 mod listing;

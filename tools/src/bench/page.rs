@@ -6,27 +6,9 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use input::number_text::grouped;
 
+use super::labels::{self, COMPARED};
 use super::report::short;
 
-/// The figures that are always shown, with their descriptions.
-const ROWS: [(&str, &str); 16] = [
-    ("sql_pause_ms", "SQL pause when the leader is killed, ms"),
-    ("bytes_per_region_1m", "memory per Region, bytes"),
-    ("heartbeats_unchanged", "unchanged heartbeats per CPU second"),
-    ("tso_requests_pipelined", "timestamp requests per CPU second, pipelined"),
-    ("tso_requests_closed_loop", "the same, one at a time on 64 streams"),
-    ("tso_closed_loop_p99_ms", "their p99 latency, ms"),
-    ("failover_tso_ms", "timestamp gap when the leader is killed, ms"),
-    ("heartbeats_new", "heartbeats of new Regions per CPU second"),
-    ("get_region", "`GetRegion` per CPU second"),
-    ("call_scan_regions_ms", "scan of 1,000 Regions, CPU ms"),
-    ("call_stores_ms", "list of 200 stores, CPU ms"),
-    ("rules_bundle_40k_ms", "placement change among 40,000 tables, ms"),
-    ("flood_lookups_ms", "p99 of timestamps beside a flood of lookups, ms"),
-    ("flood_lists_ms", "the same beside lists of all Regions, ms"),
-    ("etcd_put_per_s", "etcd puts per CPU second"),
-    ("etcd_watch_events_per_s", "etcd watch events per CPU second"),
-];
 /// The README repeats this many of the first rows.
 const README_ROWS: usize = 4;
 const HEADER: &str = "| | pd-rs | tikv/pd |\n|---|---:|---:|\n";
@@ -59,12 +41,12 @@ fn rows(figures: &[Compared]) -> Result<Vec<String>> {
         format!("| {label} | {} | {mark}{}{mark} |\n", in_full(figure.ours), in_full(figure.theirs))
     };
     let mut rows = Vec::new();
-    for (name, label) in ROWS {
+    for &(name, label) in COMPARED {
         let figure = figures.iter().find(|figure| figure.name == name);
         rows.push(row(label, figure.with_context(|| format!("--write needs {name} of both servers"))?));
     }
-    let lost = figures.iter().filter(|it| it.is_lost && ROWS.iter().all(|(name, _)| *name != it.name));
-    rows.extend(lost.map(|figure| row(&format!("`{}`", figure.name), figure)));
+    let lost = figures.iter().filter(|it| it.is_lost && COMPARED.iter().all(|(name, _)| *name != it.name));
+    rows.extend(lost.map(|figure| row(labels::of(figure.name).unwrap_or(figure.name), figure)));
     Ok(rows)
 }
 
@@ -92,11 +74,14 @@ mod tests {
     #[test]
     fn a_lost_figure_is_always_shown_and_a_missing_one_is_an_error() {
         let figure = |name, is_lost| Compared { name, ours: 12_549.0, theirs: 1.0, is_lost };
-        let mut figures: Vec<Compared> = ROWS.iter().map(|(name, _)| figure(name, false)).collect();
-        figures.extend([figure("won", false), figure("lost", true)]);
+        let mut figures: Vec<Compared> = COMPARED.iter().map(|(name, _)| figure(name, false)).collect();
+        figures.extend([figure("won", false), figure("list_1m_seconds", true)]);
         let rows = rows(&figures).unwrap();
-        let page = with_table(&format!("a\n\n{HEADER}| old | 1 | 1 |\n\nb\n"), &rows[ROWS.len()..]);
-        assert_eq!(page.unwrap(), format!("a\n\n{HEADER}| `lost` | 12,500 | **1.00** |\n\nb\n"));
+        let page = with_table(&format!("a\n\n{HEADER}| old | 1 | 1 |\n\nb\n"), &rows[COMPARED.len()..]);
+        assert_eq!(
+            page.unwrap(),
+            format!("a\n\n{HEADER}| time to list all Regions, s | 12,500 | **1.00** |\n\nb\n")
+        );
         assert!(super::rows(&figures[1..]).is_err());
     }
 }

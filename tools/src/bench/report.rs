@@ -6,6 +6,8 @@ use std::{fs, io};
 use anyhow::{Result, ensure};
 use serde::Serialize;
 
+use super::labels;
+
 #[derive(Clone, Debug, Serialize)]
 pub struct Figure {
     /// Name of the figure. It must not change, so that results stay comparable.
@@ -77,10 +79,11 @@ impl Figure {
 }
 
 pub fn print(figures: &[Figure]) {
-    println!("{:<32} {:>14} {:>16}  {:<24}", "name", "value", "target", "unit");
+    println!("{:<32} {:>14} {:>16}  {:<24}", "name", "value", "target", "meaning");
     for &Figure { name, value, unit, target } in figures {
         let (target, verdict) = target.judge(value, None);
-        println!("{name:<32} {:>14} {target:>16}  {unit}{verdict}", short(value));
+        let meaning = labels::of(name).unwrap_or(unit);
+        println!("{name:<32} {:>14} {target:>16}  {meaning}{verdict}", short(value));
     }
 }
 

@@ -33,7 +33,7 @@ mod tests {
         let page = page.unwrap();
         let section = page.split("\n## ").find(|section| section.starts_with("Cluster settings")).unwrap();
         let mut made = String::new();
-        for row in section.lines().filter(|row| row.starts_with("| `") && !row.contains(" | none (")) {
+        for row in section.lines().filter(|row| row.starts_with("| `")) {
             let name = row.split('`').nth(1).unwrap();
             let short =
                 ["schedule.", "replication.", "pd-server."].iter().find_map(|it| name.strip_prefix(it));

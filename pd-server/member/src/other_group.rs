@@ -58,10 +58,13 @@ impl OtherGroups {
             if self.membership.members().ended_membership().is_some() {
                 return Err(NotLeader);
             }
-            let confirm = Txn::of(vec![Op::delete(keys.provisional())]);
-            self.membership.kv().writer(term).txn(confirm).await.map_err(|_| NotLeader)?;
-            directory.reload_off_thread().await;
-            info!("a store has reported to this group, so its recovery is final");
+            // Another store may have reported while this one waited.
+            if directory.standing().provisional.is_some() {
+                let confirm = Txn::of(vec![Op::delete(keys.provisional())]);
+                self.membership.kv().writer(term).txn(confirm).await.map_err(|_| NotLeader)?;
+                directory.reload_off_thread().await;
+                info!("a store has reported to this group, so its recovery is final");
+            }
         }
         directory.set_serves_stores();
         Ok(())

@@ -108,7 +108,7 @@ fn lag(status: &DrStatus) -> Option<(String, Step)> {
         }
         DrState::SyncRecover => {
             let (done, all) = (status.recovered_regions, count(status.all_regions as u64, "region"));
-            (format!("the data centres are synchronizing: {done} of {all} are done"), steps::show_stores())
+            (format!("the data centres are synchronizing: {done} of {all} done"), steps::show_stores())
         }
     })
 }

@@ -217,8 +217,9 @@ fn begun(member: &MemberPart) -> Option<Check> {
     }
     if let Some(id) = member.expected_cluster_id {
         let summary = format!(
-            "this PD group is empty, but stores or clients of cluster {id} are calling it. If their group was lost, stop this one \
-             and restore a snapshot, or recover the cluster without one"
+            "this PD group is empty, but stores or clients of cluster {id} are calling it. Stop it, and ask the other members \
+             for their status, because one that still has its data can continue alone. If none has, restore a snapshot, or \
+             recover the cluster without one"
         );
         return Some(single(
             Code::NotBootstrapped,
@@ -241,7 +242,7 @@ fn begun(member: &MemberPart) -> Option<Check> {
         summary,
         Step::command(
             format!("store --pd {} --addr {host}:20160 --data-dir ./store-1{file}", member.address),
-            "start the first store",
+            "try PD with a small store, or start TiKV instead",
         ),
     ))
 }

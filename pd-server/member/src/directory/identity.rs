@@ -135,7 +135,7 @@ pub enum HandshakeRefusal {
     Removed { name: String, id: u64 },
     #[error("this member is about to join its group and does not know the others yet")]
     Joining,
-    #[error("{name} is not a member of this group, which consists of {}", members.join(", "))]
+    #[error("{name} is not a member of this group, which consists of {}. To add it, start it with an empty --data-dir and --join", members.join(", "))]
     Unknown { name: String, members: Vec<String> },
     #[error("member {name} was started with initial-cluster {}, but this member with {}; all initial members need the \
          same value", theirs.join(", "), ours.join(", "))]
@@ -357,7 +357,7 @@ mod tests {
         assert!(check_handshake(&ours, &copied).is_err(), "the same id from another directory");
 
         let stranger = check_handshake(&ours, &identity("pd9", 9)).unwrap_err().to_string();
-        assert_eq!(stranger, "pd9 is not a member of this group, which consists of pd1, pd2");
+        assert!(stranger.starts_with("pd9 is not a member of this group, which consists of pd1, pd2. To add"));
         let fresh = identity("pd1", 1);
         assert!(matches!(
             check_handshake(&fresh, &identity("pd9", 9)),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::{Method, StatusCode};
+use http::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -32,8 +32,6 @@ pub struct ApiRequest {
     pub show: Show,
     /// The layout for `-o table`.
     pub layout: Option<&'static Layout>,
-    /// How the error names the requested Region. The server returns an empty Region if it knows none.
-    pub region: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +64,6 @@ impl ApiRequest {
             trims: false,
             show: Show::Body,
             layout: None,
-            region: None,
         }
     }
 
@@ -114,13 +111,7 @@ impl ApiRequest {
         let slow = self.timeout.map(|timeout| session.http.with_timeout(timeout));
         let http = slow.as_ref().unwrap_or(&session.http);
         let sent = http.send(&self.method, &self.path, self.body.as_ref(), self.own).await;
-        let mut reply = sent.map_err(|failure| failure.after(&self.failed))?;
-        if let Some(region) = &self.region
-            && serde_json::from_str::<Value>(&reply.body).is_ok_and(|found| found["id"] == 0)
-        {
-            reply.status = StatusCode::NOT_FOUND;
-            reply.body = format!("\"[PD:region:ErrRegionNotFound]region {region} not found\"\n");
-        }
+        let reply = sent.map_err(|failure| failure.after(&self.failed))?;
         if !reply.status.is_success() {
             return Err(self.refusal(&reply));
         }
@@ -208,7 +199,9 @@ pub fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{ApiRequest, Reply, StatusCode, escaped, without_state_numbers};
+    use http::StatusCode;
+
+    use super::{ApiRequest, Reply, escaped, without_state_numbers};
 
     #[test]
     fn the_advice_follows_the_code_of_an_error_and_not_its_text() {

@@ -104,20 +104,17 @@ fn tops() -> Vec<Command> {
 
 fn regions(args: &Args) -> Result<ApiRequest, Failure> {
     args.at_most(1)?;
-    let region = args.word(0).map(|id| number_or(id, "region_id should be a number")).transpose()?;
-    let region = region.map(|id| id.to_string());
-    let path = match &region {
+    let path = match args.word(0) {
         None => "/pd/api/v1/regions".to_owned(),
-        Some(id) => format!("/pd/api/v1/region/id/{id}"),
+        Some(id) => format!("/pd/api/v1/region/id/{}", number_or(id, "region_id should be a number")?),
     };
-    Ok(ApiRequest { region, ..list(args, path, "Failed to get region: ") })
+    Ok(list(args, path, "Failed to get region: "))
 }
 
 fn by_key(args: &Args) -> Result<ApiRequest, Failure> {
     let [text] = args.exactly()?;
     let key = hex::encode_upper(key(args, text)?);
-    let request = list(args, format!("/pd/api/v1/region/key/{key}?format=hex"), "Failed to get region: ");
-    Ok(ApiRequest { region: Some(format!("of key {key}")), ..request })
+    Ok(list(args, format!("/pd/api/v1/region/key/{key}?format=hex"), "Failed to get region: "))
 }
 
 fn by_keys(args: &Args) -> Result<ApiRequest, Failure> {

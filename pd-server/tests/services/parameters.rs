@@ -48,9 +48,8 @@ const STORE_LIMITS: &[Case] = &[
 ];
 
 const REGIONS: &[Case] = &[
-    // TiDB fails a query of its system tables if an unknown Region is an error.
-    ("GET region/id/0", "", 200, r#""id":0"#),
-    ("GET region/id/99", "", 200, r#""id":0"#),
+    ("GET region/id/0", "", 400, "invalid region id"),
+    ("GET region/id/99", "", 404, "ErrRegionNotFound"),
     ("GET regions/keyspace/id/0?limit=0", "", 200, r#""id":13"#),
     ("GET regions/keyspace/id/0?limit=-1", "", 200, r#""count":1,"#),
     ("POST regions/accelerate-schedule?limit=x", r#"{"start_key": "", "end_key": ""}"#, 400, "Atoi"),
@@ -188,6 +187,25 @@ async fn parameters_take_effect_or_are_rejected_as_in_tikv_pd() {
     let (_, up) = server.http("GET", "/pd/api/v1/stores/check?state=Up").await;
     let (_, down) = server.http("GET", "/pd/api/v1/stores/check?state=Down").await;
     assert_eq!((up.contains("tiflash"), down.contains("tiflash")), (false, true), "{up} {down}");
+}
+
+#[tokio::test]
+async fn only_tidb_gets_an_unknown_region_as_an_empty_one() {
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    let _heartbeats = table(&server, &mut pd).await;
+
+    for (caller, status, part) in [
+        ("tidb-store-helper", 200, r#""id":0"#),
+        ("pd-http-client", 200, r#""id":0"#),
+        ("pd-ctl", 404, "region 99 not found"),
+        ("a-script", 404, "region 99 not found"),
+    ] {
+        let headers = [("x-caller-id", caller)];
+        let response = send(&server.client, "GET", "/pd/api/v1/region/id/99", &headers, Bytes::new()).await;
+        let text = serde_json::from_str::<Value>(response.body()).unwrap().to_string();
+        assert!(response.status() == status && text.contains(part), "{caller}: {response:?}");
+    }
 }
 
 #[tokio::test]

@@ -79,7 +79,6 @@ async fn status_ends_with_0_1_2_and_3() -> Result<()> {
     ensure!(not.status.success() && text(&not.stdout).contains("holds a replica"), "{not:?}");
     let why = run_pd_ctl(&["-u", &all, "why", "store", "999"])?;
     ensure!(why.status.code() == Some(1) && text(&why.stdout).contains("999"), "{why:?}");
-    // The server returns an empty Region with status 200.
     let unknown = run_pd_ctl(&["-u", &all, "region", "9999"])?;
     ensure!(unknown.status.code() == Some(1) && text(&unknown.stdout).contains("not found"), "{unknown:?}");
 

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use http::{Response, StatusCode, Uri};
+use http::{HeaderMap, Response, StatusCode, Uri};
 use pd_cluster::{RegionFilter, RegionSearch};
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
+use pd_kv::redaction;
+use pd_records::author::CALLER;
 use pd_records::keyspaces;
 use pd_records::keyspaces::{KeyMode, KeyspaceError, KeyspaceRef};
 use scheduler::{KeyRange, PeerRole, RangeFilter, RegionId, RegionView, StoreId};
@@ -34,12 +36,23 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// An unknown Region is an empty one with the ID 0, as in tikv/pd v8.5. TiDB would fail a whole query of its
-/// system tables after any error.
-async fn by_id(session: Session, Path(id): Path<String>) -> HttpResult {
-    let id = query::id(&id).map_err(json::bad_request)?;
-    let cluster = session.bootstrapped()?;
-    Ok(region_list::one(&cluster.regions().get_by_id(RegionId(id)).unwrap_or_default()))
+/// Whether the request comes from TiDB, or from another program that uses tikv/pd's Go client as it is. TiDB
+/// fails a whole query of its system tables after any error, so it gets an unknown Region as an empty one with
+/// the ID 0, as from tikv/pd v8.5. Scripts and `pd-ctl` rely on the error, which v9 returns too.
+fn expects_empty_region(headers: &HeaderMap) -> bool {
+    let caller = headers.get(CALLER).and_then(|value| value.to_str().ok());
+    caller.is_some_and(|caller| caller.starts_with("tidb-") || caller == "pd-http-client")
+}
+
+async fn by_id(session: Session, Path(id): Path<String>, headers: HeaderMap) -> HttpResult {
+    if expects_empty_region(&headers) {
+        let id = RegionId(query::id(&id).map_err(json::bad_request)?);
+        return Ok(region_list::one(&session.bootstrapped()?.regions().get_by_id(id).unwrap_or_default()));
+    }
+    if query::id(&id) == Ok(0) {
+        return Err(json::bad_request("[PD:region:ErrRegionInvalidID]invalid region id 0"));
+    }
+    Ok(region_list::one(&find(&session, &id)?))
 }
 
 /// The Region with the ID from a path, or else the response that says why there is none.
@@ -53,13 +66,21 @@ pub fn find(session: &Session, id: &str) -> Result<RegionView, Response<Body>> {
     cluster.regions().get_by_id(RegionId(id)).ok_or_else(missing)
 }
 
-/// Like [`by_id`] for a key, which is the last part of the path and may contain any escaped bytes.
-async fn by_key(session: Session, uri: Uri, query: Query) -> HttpResult {
+/// The Region that contains a key. The key is the last part of the path, and may contain any escaped bytes.
+async fn by_key(session: Session, uri: Uri, query: Query, headers: HeaderMap) -> HttpResult {
     let last = uri.path().rsplit('/').next().unwrap_or_default();
     let key = query::decode(last).and_then(|given| query::read_key(&given, &query));
     let key = key.map_err(json::bad_request)?;
     let cluster = session.bootstrapped()?;
-    Ok(region_list::one(&cluster.regions().get(&key).unwrap_or_default()))
+    Ok(match cluster.regions().get(&key) {
+        Some(view) => region_list::one(&view),
+        None if expects_empty_region(&headers) => region_list::one(&RegionView::default()),
+        None => {
+            let text =
+                format!("[PD:region:ErrRegionNotFound]region of key {} not found", redaction::key(&key));
+            json::error(StatusCode::NOT_FOUND, &text)
+        }
+    })
 }
 
 async fn all(session: Session) -> HttpResult {

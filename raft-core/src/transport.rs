@@ -23,6 +23,11 @@ pub trait Router: Send + Sync + 'static {
 }
 
 /// Sends messages to other members. It never blocks. It may drop messages, because Raft repeats them.
+///
+/// It is best to send an [`Envelope`] in its protobuf encoding, because later versions can add fields. These
+/// are only hints, since members of different versions work together, so a transport that copies just the
+/// fields of version 1.0 stays correct. Its leaders then take a slow log for a full stall, and do not learn
+/// which members are loading or installing a snapshot.
 pub trait Transport: Send + Sync + 'static {
     /// Sends one message.
     fn send(&self, envelope: Envelope);

@@ -13,12 +13,17 @@ use super::setting::{Setting, SettingEffect};
 use super::unapplied::unapplied;
 use super::{ConfigError, Stated, catalog, logged, old_names, wrong};
 
+pub(super) const TSO_INDEX_UNSUPPORTED: &str = "pd-rs does not support it, so timestamps could collide with those of \
+    another cluster. Use tikv/pd while you need this setting";
+
 /// The values of the file by path. Each has the right type, and the form in which it is shown.
 #[derive(Debug, Default)]
 pub(super) struct File {
     values: BTreeMap<&'static str, Value>,
     /// Why some keys are ignored.
     pub mistakes: Vec<String>,
+    /// A key that gives this cluster only a share of the timestamps. It is among the mistakes.
+    pub tso_index: Option<String>,
 }
 
 impl File {
@@ -82,9 +87,8 @@ impl File {
                 },
                 (None, Toml::Table(inner)) if catalog::is_table(&path) => self.take_table(&path, inner)?,
                 (None, value) if is_tso_index(&path) && value.as_integer() != Some(0) => {
-                    let reason = "pd-rs does not support it, so timestamps could collide with those of another \
-                                  cluster. Keep tikv/pd while you need this setting";
-                    return Err(wrong(&path, reason));
+                    self.mistakes.push(format!("{path}: {TSO_INDEX_UNSUPPORTED}"));
+                    self.tso_index = Some(path);
                 }
                 (None, value) => {
                     let table = catalog::nearest_table(&path).filter(|_| value.is_table());
@@ -129,18 +133,4 @@ fn is_tso_index(path: &str) -> bool {
 
 fn has_effect(setting: &Setting) -> bool {
     matches!(setting.effect, SettingEffect::AtOnce | SettingEffect::AtStart | SettingEffect::Renamed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_share_of_the_timestamps_is_rejected_instead_of_ignored() {
-        for key in ["tso-unique-index", "tso-max-index"] {
-            let error = File::parse(&format!("{key} = 2"), "pd.toml").unwrap_err().to_string();
-            assert!(error.contains(key) && error.contains("could collide"), "{error}");
-            assert_eq!(File::parse(&format!("{key} = 0"), "pd.toml").unwrap().mistakes.len(), 1);
-        }
-    }
 }

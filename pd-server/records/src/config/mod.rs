@@ -244,6 +244,10 @@ impl Config {
         // own. A rule that an older version did not have must not keep a member from starting then.
         if data_dir::DataDir::is_new(&data_dir) {
             check_first_settings(&stated, &file_mistakes)?;
+            // Any other switch asks the running tikv/pd for this setting.
+            if let (Some(key), Some(_)) = (&file.tso_index, &flags.take_over) {
+                return Err(wrong(key, file::TSO_INDEX_UNSUPPORTED));
+            }
         }
 
         Ok(Self {

@@ -26,6 +26,20 @@ fn texts(urls: &[ServerUrl]) -> Vec<String> {
     urls.iter().map(ToString::to_string).collect()
 }
 
+/// Version 1.0 started with these keys.
+#[test]
+fn a_share_of_the_timestamps_prevents_only_a_switch() {
+    for key in ["tso-unique-index", "tso-max-index"] {
+        let is_warning = |text: &str| text.contains(key) && text.contains("could collide");
+        let file = format!("{key} = 2");
+        let mistakes = load_leniently("", &file).unwrap().file_mistakes;
+        assert!(mistakes.len() == 1 && is_warning(&mistakes[0]), "{mistakes:?}");
+        let error = load_leniently("--take-over old", &file).unwrap_err().to_string();
+        assert!(is_warning(&error), "{error}");
+        assert!(load_leniently("--take-over old", &format!("{key} = 0")).is_ok());
+    }
+}
+
 #[test]
 fn without_anything_it_is_a_group_of_one() {
     let config = load("", "").unwrap();

@@ -121,10 +121,6 @@ impl ApiRequest {
     fn refusal(&self, reply: &Reply) -> Failure {
         let error = serde_json::from_str::<ApiError>(&reply.body).ok();
         let words = match &error {
-            // The API's name for the duration means nothing to somebody who has typed the flag.
-            Some(error) if error.field.as_deref() == Some("for_s") => {
-                units::plain(&error.message.replace("for_s", "--for"))
-            }
             Some(error) => units::plain(&error.message),
             None if self.trims => format!("[{}] {}", reply.status.as_u16(), reply.body.trim()),
             None => format!("[{}] {}", reply.status.as_u16(), reply.body),
@@ -161,7 +157,6 @@ impl ApiRequest {
 struct ApiError {
     code: Option<String>,
     message: String,
-    field: Option<String>,
     next: Option<String>,
 }
 
@@ -225,8 +220,6 @@ mod tests {
             assert!(found.starts_with(advice), "{body}: {found}");
         }
         assert!(refusal(404, "x", true).advice_for("store").starts_with("nothing has that name"));
-        let too_long = r#"{"code": "BAD_PARAMETER", "message": "for_s is 0", "field": "for_s"}"#;
-        assert_eq!(refusal(400, too_long, false).words, "--for is 0\n");
     }
 
     #[test]

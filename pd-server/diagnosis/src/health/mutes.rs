@@ -80,7 +80,9 @@ pub fn check_time_and_author(for_s: u64, by: &str) -> Result<(), Unmutable> {
 fn check_time(for_s: u64, limit_s: u64) -> Result<(), Unmutable> {
     if !(1..=limit_s).contains(&for_s) {
         let days = limit_s / 86_400;
-        let text = format!("for_s is {for_s}, but must be between 1 and {limit_s} seconds ({days} days)");
+        // People read this too, who have typed `--for` or used the web page.
+        let text =
+            format!("the duration is {for_s} s, but must be between 1 s and {limit_s} s ({days} days)");
         return Err(Unmutable::Field("for_s", text));
     }
     Ok(())
@@ -311,7 +313,9 @@ mod tests {
             Err(Unmutable::Field(name, _)) => name,
             other => panic!("{other:?}"),
         };
-        assert_eq!(field(&request(Code::StoreDown, None, 0)), "for_s");
+        let too_short = "the duration is 0 s, but must be between 1 s and 604800 s (7 days)";
+        let refused = with(&[], &request(Code::StoreDown, None, 0), NOW);
+        assert!(matches!(&refused, Err(Unmutable::Field("for_s", text)) if text == too_short), "{refused:?}");
         assert_eq!(field(&request(Code::StoreDown, None, FOR_S_MAX + 1)), "for_s");
         assert_eq!(field(&request(Code::StoreDown, None, u64::MAX)), "for_s");
         for by in ["", "a\nb", &"a".repeat(BY_MAX + 1)] {

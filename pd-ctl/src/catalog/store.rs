@@ -139,7 +139,7 @@ async fn listed(session: &Session) -> Result<Vec<Value>, Failure> {
     Ok(list["stores"].as_array().into_iter().flatten().map(|store| store["store"].clone()).collect())
 }
 
-fn parsed(response: &CommandOutput) -> Result<Value, Failure> {
+pub(super) fn parsed(response: &CommandOutput) -> Result<Value, Failure> {
     serde_json::from_str(&response.text)
         .map_err(|error| Failure::local(format!("the store list has an unexpected format: {error}\n")))
 }

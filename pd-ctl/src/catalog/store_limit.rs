@@ -2,7 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::selection::ask_each;
+use super::selection::{Selection, ask_each};
+use super::store::parsed;
 use crate::command::{Args, Command, Work};
 use crate::command_output::CommandOutput;
 use crate::failure::Failure;
@@ -32,11 +33,33 @@ pub fn deprecated() -> (Command, Command) {
 }
 
 async fn run(session: Session, args: Args) -> Result<CommandOutput, Failure> {
-    let is_keyword = |word: &str| matches!(input::plain(word).as_str(), "add-peer" | "remove-peer" | "all");
-    if args.word(0).is_none_or(is_keyword) {
+    let is_type = |word: &str| matches!(input::plain(word).as_str(), "add-peer" | "remove-peer");
+    let Some(selector) = args.word(0).filter(|word| !is_type(word) && input::plain(word) != "all") else {
         return limit(&args)?.send(&session).await;
+    };
+    if args.word(1).is_none_or(is_type) {
+        let rest = Args { words: args.words[1..].to_vec(), ..args.clone() };
+        return show_selected(&session, selector, show(&rest)?).await;
     }
     ask_each(session, args, limit).await
+}
+
+/// Shows a part of the response to `request`, which has the limits of all stores.
+async fn show_selected(
+    session: &Session,
+    selector: &str,
+    request: ApiRequest,
+) -> Result<CommandOutput, Failure> {
+    let selection = Selection::of(session, selector).await?;
+    let all = parsed(&request.send(session).await?)?;
+    let ids = selection.stores.iter().map(u64::to_string);
+    let limits: Map<_, _> = ids.filter_map(|id| all.get(&id).map(|limit| (id, limit.clone()))).collect();
+    if limits.is_empty() {
+        // The number may have been meant as a rate.
+        return Err(Failure::typed(format!("store {selector} does not exist\n"))
+            .advise("to set the limit of all stores, run `pd-ctl store limit all RATE`"));
+    }
+    Ok(CommandOutput::json(format!("{:#}", Value::Object(limits)), Some(&STORE_LIMITS)))
 }
 
 fn limit(args: &Args) -> Result<ApiRequest, Failure> {

@@ -23,6 +23,9 @@ async fn pd_ctl_accepts_selectors_where_tikv_pd_needs_an_id() -> Result<()> {
 
     scene.expect("store limit zone=z1 33 add-peer", 0, "store 7: Success!").await?;
     scene.expect("store limit --jq [.[][\"add-peer\"]|select(.==33)]|length", 0, "3").await?;
+    scene.expect("store limit zone=z1 --jq keys", 0, r#"["1","4","7"]"#).await?;
+    scene.expect("store limit 4 add-peer --jq [.[][\"add-peer\"]]", 0, "[33]").await?;
+    scene.expect("store limit 200", 1, "store 200 does not exist").await?;
     scene.expect("store label 1,4 disk=ssd", 0, "store 4: Success!").await?;
     scene.expect("store weight disk=ssd 2 1", 0, "store 4: Success!").await?;
     scene.expect("store zone=z1 --jq [.stores[].status.leader_weight]|add", 0, "5").await?;

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use super::{CLUSTER_ID, OldGroup, READS_AT_ONCE, ask, dial, refused, too_large};
+use super::{CLUSTER_ID, Holder, OldGroup, READS_AT_ONCE, ask, dial, refused, too_large};
 use crate::Result;
 use crate::endpoint::Address;
 
@@ -85,12 +85,25 @@ impl OldGroup {
         }
     }
 
-    /// Makes etcd reject all writes until a hand-back, and returns its last revision and records. A member of
-    /// a frozen group cannot start again.
+    /// Makes etcd reject all writes until the switch back, and returns its last revision and records. A member
+    /// of a frozen group cannot start again. Fails if the group is not fenced, and leaves it serving then.
     pub async fn freeze(&self) -> Result<(i64, Vec<KeyValue>)> {
         self.alarm(AlarmAction::Activate).await?;
+        if self.thaw_unless_fenced().await? {
+            return Err(refused(&self.address, "Alarm", Code::FailedPrecondition, "it is not fenced"));
+        }
         let (revision, records, oversized) = self.read_all(false).await?;
         oversized.map_or(Ok((revision, records)), |what| Err(too_large(what)))
+    }
+
+    /// An alarm has no conditions, so a freeze can arrive after the switch back, and then stops tikv/pd's
+    /// timestamps. Call this only for a frozen group, which nobody can fence meanwhile. Returns whether it has
+    /// thawed.
+    pub(super) async fn thaw_unless_fenced(&self) -> Result<bool> {
+        if self.holder().await? != Holder::Elected {
+            return Ok(false);
+        }
+        self.alarm(AlarmAction::Deactivate).await.map(|()| true)
     }
 
     /// Of etcd's alarms, only this one also prevents deletions.

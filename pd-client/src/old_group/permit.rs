@@ -77,8 +77,18 @@ impl OldGroup {
         Ok(())
     }
 
-    /// Removes the permit, so that no member can be replaced. Returns false if the group is fenced.
+    /// Removes the permit, so that no member can be replaced. Returns false if the group is fenced. If a
+    /// freeze has arrived after the fence was removed, this also ends it.
     pub async fn withdraw_permit(&self) -> Result<bool> {
+        match self.delete_permit().await {
+            Err(Error::Refused { code: Code::DataLoss, .. }) => {
+                Ok(self.thaw_unless_fenced().await? && self.delete_permit().await?)
+            }
+            result => result,
+        }
+    }
+
+    async fn delete_permit(&self) -> Result<bool> {
         let leader = self.leader().await?;
         if leader.as_ref().is_some_and(|leader| leader.lease == 0) {
             return Ok(false);

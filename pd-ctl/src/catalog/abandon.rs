@@ -16,7 +16,7 @@ use proto::pdpb::Member;
 use tokio::time::timeout;
 
 use super::hand_back::{
-    self, FILE, LEFTOVER, MemberState, has_leader, skip_ids, state_at, wait_for_timestamps,
+    self, FILE, LEFTOVER, MemberState, SEE_ITS_LOG, has_leader, skip_ids, state_at, wait_for_timestamps,
 };
 use crate::client::{self, Http};
 use crate::command_output::CommandOutput;
@@ -194,7 +194,7 @@ async fn remove_fence(http: &Http, old: &OldGroup, holder: &Member) -> Result<Co
         }
     };
     old.receive(records, 0, true).await.map_err(hand_back::local)?;
-    wait_for_timestamps(old, "see its log").await?;
+    wait_for_timestamps(old, SEE_ITS_LOG).await?;
     Ok(CommandOutput::words(format!(
         "tikv/pd serves cluster {} as it was before the switch.\n{restart}",
         old.cluster_id()

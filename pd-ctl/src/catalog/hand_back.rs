@@ -53,6 +53,8 @@ const RESTART_IN_PLACE: &str = "Now restart all members together as tikv/pd, on 
     tidb-operator: set the old image and delete the pods; 1.x must first be forced (docs/kubernetes.md, Go back)\n";
 /// No member can remove that directory itself, because it runs from there until it is restarted.
 pub const LEFTOVER: &str = "Once all members run tikv/pd, delete `switch-*` in their data directories, where pd-rs kept its files.\n";
+pub const SEE_ITS_LOG: &str =
+    "see its log, and if that says `corrupt cluster`, run `pd-ctl adopt --abandon URL`";
 const NO_OLD_GROUP: &str = "most members must have replaced a tikv/pd in place and still have its data; otherwise pass the URL of a \
                             running tikv/pd";
 
@@ -387,8 +389,8 @@ async fn deliver(
         write_records(http, urls, head, records, stopped.keeps_etcd, file).await?;
 
     let way_out = format!(
-        "see its log. If it cannot lead, stop all its members, run `pd-ctl snapshot restore {} --data-dir DIR`, and start the new \
-         pd-server on DIR",
+        "{SEE_ITS_LOG}. If it still cannot lead, stop all its members, run `pd-ctl snapshot restore {} --data-dir DIR`, and start \
+         the new pd-server on DIR",
         file.display()
     );
     wait_for_timestamps(&old, &way_out).await?;
@@ -489,6 +491,11 @@ async fn write_records(
             Ok((_, Recipient::NeedsRestart)) => {
                 "it has been given the ID of the cluster, so restart its members".to_owned()
             }
+            // The group has stopped before it had imported the keys, and may already have frozen them.
+            Err(error) if keeps_etcd => format!(
+                "most of its members must run tikv/pd ({error}). If they exit with `corrupt cluster`, start pd-server with an \
+                 empty --data-dir and `--take-over OLD_DIR` instead"
+            ),
             Err(error) => format!("most of its members must run tikv/pd ({error})"),
         };
 

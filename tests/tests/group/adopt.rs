@@ -8,7 +8,9 @@ use anyhow::{Context, Result, ensure};
 use pd_client::Client;
 use pd_client::old_group::OldGroup;
 use prost::Message;
-use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{AlarmRequest, RangeRequest};
 use proto::keyspacepb::{KeyspaceMeta, keyspace_meta};
 use proto::metapb::Store;
 use proto::mvccpb::KeyValue;
@@ -339,6 +341,23 @@ async fn before_the_fence_nothing_changes_and_after_it_one_can_go_back() -> Resu
     ensure!(abandoned.status.success(), "{}", binaries::printed(&abandoned));
     Client::connect([&old.url]).await?.get_timestamp().await?;
     cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_freeze_that_arrives_after_the_switch_back_is_undone() -> Result<()> {
+    let old = TikvPd::start()?;
+    let group = OldGroup::connect(&old.url).await?;
+    let error = group.freeze().await.err().context("a serving tikv/pd was frozen")?;
+    ensure!(error.to_string().contains("not fenced"), "{error}");
+    group.allow_replacement().await.context("the first write")?;
+
+    // The sender of this one does not live to see the response.
+    let freeze = AlarmRequest { action: AlarmAction::Activate.into(), ..AlarmRequest::default() };
+    MaintenanceClient::new(group.channel()).alarm(freeze).await?;
+    ensure!(group.allow_replacement().await.is_err(), "it is not frozen");
+    let abandoned = binaries::run_pd_ctl(&["adopt", "--abandon", &old.url])?;
+    ensure!(abandoned.status.success(), "{}", binaries::printed(&abandoned));
+    group.allow_replacement().await.context("the last write")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,8 +1,8 @@
-//! A switch from three members of tikv/pd, in place and with `--adopt`, and the ways back.
+//! A switch from three members of tikv/pd, in place and with `--adopt`, and the switch back.
 //!
 //! At any step, a process may stop or start, with either program. Any response may be lost, or grow stale
 //! while the world goes on, and the leader may run into its timeouts. The operator may run each documented
-//! command at any time and repeatedly, and may interrupt a hand-back between stopping the group and
+//! command at any time and repeatedly, and may interrupt the switch back between stopping the group and
 //! delivering its records.
 //!
 //! The model assumes:
@@ -15,10 +15,22 @@
 //!   or frozen files, and its members do not change.
 //! - There is one switch. Its first steps (fence, copy, join) and `pd-ctl` are described here, not run.
 //! - One round at a time is interrupted by other events, which include whole rounds of the other duties. A
-//!   request takes effect before its round ends, or never.
-//! - A request to freeze the old etcd is not delayed until after the removal of the fence. etcd's alarms have
-//!   no conditions, so it would freeze a tikv/pd that serves again.
+//!   request takes effect before its round ends, or never. Only one request to freeze may arrive at any time.
 //! - Of the responses to one question, none, one or all are lost. Clients write one key to each group.
+//!
+//! Only `--adopt` freezes the old etcd, with an alarm. An alarm has no conditions and prevents every write, so
+//! it cannot change together with the fence. That leaves three gaps, which the model covers:
+//!
+//! - The switch back lifts the alarm before it can remove the fence. If it is interrupted in between, the old
+//!   etcd accepts writes, which the new group never gets and the repeated command overwrites. No other write is
+//!   lost, and no timestamp is repeated unless the operator has declared the new group lost. Such writes build
+//!   on outdated values, and the command tells the operator to restart the programs that make them.
+//! - A request to freeze can arrive after the switch back, and stops tikv/pd's timestamps. Its sender undoes
+//!   it. If the sender is gone by then, `adopt --abandon` does, and nothing is lost.
+//! - Frozen members cannot start again. So if most of them stop before the keys have been imported or the alarm
+//!   has been lifted, and the new group has stopped for good, only `--take-over` is left. It keeps all keys, but
+//!   before the import it loses what the new group has changed in PD's own records. That takes two faults, and
+//!   the alternative, to reject the switch back during the import, would trap a cluster whose import fails.
 //!
 //! [`World::may_split`] and [`World::may_lose_keys`] say when the operator has waived a promise.
 
@@ -60,6 +72,7 @@ struct World {
     leader: Option<Leader>,
     acknowledged: Keys,
     waivers: Waivers,
+    has_frozen_late: bool,
     has_illegal_transition: bool,
     /// The last report lets the operator accept a loss. The search ignores this and always allows it.
     allows_loss: bool,
@@ -96,6 +109,14 @@ enum EtcdState {
     Rewritten,
     /// The fence and the permit are gone.
     Returned,
+    /// The same, but a request to freeze has arrived afterwards.
+    FrozenLate,
+}
+
+impl Files {
+    fn is_frozen(self) -> bool {
+        matches!(self.state, EtcdState::Frozen | EtcdState::FrozenLate)
+    }
 }
 
 /// Whether a copy has the key that was written to the old etcd during the switch, and the one that was
@@ -146,10 +167,11 @@ struct Waivers {
     new_group_lost: bool,
     /// It did so while that group ran, or after the group had given up a frozen etcd that was only silent.
     new_group_unaware: bool,
-    /// A way back to a frozen etcd was interrupted after it had lifted the alarm. That etcd then accepts
-    /// writes, which the new group never gets and a repeated hand-back overwrites, and its members can start
-    /// again.
+    /// A switch back to a frozen etcd was interrupted after it had lifted the alarm. That etcd then accepts
+    /// writes, and its members can start again.
     has_thawed: bool,
+    /// A client has written to it since.
+    has_written_after_thaw: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,6 +200,8 @@ enum Event {
     /// Either form of `adopt --abandon` is interrupted after it has lifted the alarm, so the fence still
     /// stands.
     Thaw,
+    /// A request to freeze arrives during or after the switch back, and its sender never learns of that.
+    LateFreeze,
     /// One step of a hand-back to a new tikv/pd, on the old machines.
     HandBackToNew,
 }
@@ -192,6 +216,7 @@ impl World {
             leader: None,
             acknowledged: Keys::default(),
             waivers: Waivers::default(),
+            has_frozen_late: false,
             has_illegal_transition: false,
             allows_loss: false,
         }
@@ -200,14 +225,16 @@ impl World {
     /// Whether both groups may give out timestamps. The operator must have declared the new group lost, and
     /// that group must have been unable to notice, or must have been told in turn that the old one is lost.
     fn may_split(&self) -> bool {
-        let Waivers { old_members_lost, new_group_lost, new_group_unaware, has_thawed } = self.waivers;
+        let Waivers { old_members_lost, new_group_lost, new_group_unaware, has_thawed, .. } = self.waivers;
         new_group_lost && (new_group_unaware || has_thawed || old_members_lost)
     }
 
-    /// Whether the old etcd may accept writes that the new group never gets. In place, the seals prevent that
-    /// even if the groups split.
+    /// Whether the old etcd may have writes that the new group never gets. In place, the seals prevent that even
+    /// if the groups split.
     fn may_lose_keys(&self) -> bool {
-        self.waivers.old_members_lost || self.waivers.has_thawed || !self.is_in_place && self.may_split()
+        self.waivers.old_members_lost
+            || self.waivers.has_written_after_thaw
+            || !self.is_in_place && self.may_split()
     }
 
     /// Machines that play the same part are interchangeable, unless a round refers to them.
@@ -259,7 +286,7 @@ impl World {
     }
 
     fn old_accepts_writes(&self) -> bool {
-        self.etcd().is_some_and(|etcd| etcd.state != EtcdState::Frozen)
+        self.etcd().is_some_and(|etcd| !etcd.is_frozen())
     }
 
     fn new_gives_timestamps(&self) -> bool {
@@ -330,6 +357,7 @@ impl World {
                 require(!self.acknowledged.old && self.etcd_is(&[EtcdState::Fenced]))?;
                 self.commit(|etcd| etcd.keys.old = true)?;
                 self.acknowledged.old = true;
+                self.waivers.has_written_after_thaw = self.waivers.has_thawed;
             }
             Event::WriteNew => {
                 require(self.new_accepts_writes())?;
@@ -374,6 +402,7 @@ impl World {
                 self.commit(|etcd| etcd.state = EtcdState::Fenced)?;
                 self.waivers.has_thawed = true;
             }
+            Event::LateFreeze => self.freeze_late()?,
             Event::HandBackToNew => self.hand_back_to_new()?,
         }
 
@@ -391,7 +420,7 @@ impl World {
     fn start(&mut self, member: usize, program: Program) -> Option<()> {
         let Machine { runs, files, is_sealed, .. } = self.machines[member];
         let can_start = match program {
-            Program::TikvPd => !is_sealed && files.state != EtcdState::Frozen,
+            Program::TikvPd => !is_sealed && !files.is_frozen(),
             Program::PdRs => self.is_in_place && (is_sealed || files.state != EtcdState::Returned),
         };
         require(runs.is_none() && can_start)?;
@@ -443,8 +472,19 @@ impl World {
         Some(())
     }
 
+    fn freeze_late(&mut self) -> Option<()> {
+        require(!self.is_in_place && self.group.is_some() && !self.has_frozen_late)?;
+        self.has_frozen_late = true;
+        if self.etcd_is(&[EtcdState::Returned]) {
+            return self.commit(|etcd| etcd.state = EtcdState::FrozenLate);
+        }
+        // Any earlier, it is like a request whose response was lost.
+        require(self.etcd_is(&[EtcdState::Fenced]) && self.owner() == Some(Owner::HandedBack))?;
+        self.commit(|etcd| etcd.state = EtcdState::Frozen)
+    }
+
     fn abandon(&mut self) -> Option<()> {
-        if self.etcd_is(&[EtcdState::Allowed]) {
+        if self.etcd_is(&[EtcdState::Allowed, EtcdState::FrozenLate]) {
             return self.commit(|etcd| etcd.state = EtcdState::Returned);
         }
         let (group, is_fenced) = (self.group?, self.etcd_is(&[EtcdState::Fenced, EtcdState::Frozen]));
@@ -574,8 +614,9 @@ impl World {
                 if self.etcd()?.state == EtcdState::Fenced {
                     self.commit(|etcd| etcd.state = EtcdState::Frozen)?;
                 }
-                let etcd = self.etcd().filter(|_| lost == 0)?;
-                seen.last = Some(Log { fence: FENCE, ..log_of(0, etcd) });
+                // Without the fence, the leader undoes the freeze and ends the round.
+                let etcd = self.etcd().filter(|etcd| lost == 0 && etcd.state == EtcdState::Frozen)?;
+                seen.last = Some(log_of(0, etcd));
                 round.keys = Some(etcd.keys);
             }
         }
@@ -647,7 +688,8 @@ impl World {
     }
 
     fn follow_the_manual(&mut self) {
-        let is_returned = self.those(|machine| machine.files.state == EtcdState::Returned) != 0;
+        let is_returned =
+            self.those(|it| matches!(it.files.state, EtcdState::Returned | EtcdState::FrozenLate)) != 0;
         if is_returned || self.owner() == Some(Owner::HandedBack) {
             self.go_back();
         } else {
@@ -687,12 +729,13 @@ impl World {
         }
         MEMBERS.into_iter().for_each(|member| self.run(member, Program::TikvPd));
         self.try_all([Event::Abandon, Event::HandBackToNew]);
-        // Without a quorum, only `--take-over` gets at keys that are frozen and have not moved. Its group is
+        // Without a quorum, only `--take-over` gets at frozen keys that the new group does not have. Its group is
         // the only one, so tikv/pd stands in for it.
-        let frozen = self.machines.iter().map(|it| it.files).find(|files| files.state == EtcdState::Frozen);
+        let frozen = self.machines.iter().map(|it| it.files).filter(|files| files.is_frozen()).max();
         if let Some(files) = frozen
             && self.etcd().is_none()
-            && self.stage() == Some(Stage::HandedBack { keeps_etcd: true })
+            && (files.state == EtcdState::FrozenLate
+                || self.stage() == Some(Stage::HandedBack { keeps_etcd: true }))
         {
             self.reinstall(files.keys);
         }
@@ -761,7 +804,7 @@ impl Model for SwitchModel {
         }
         events.extend([Event::ToggleAdopter, Event::Fence, Event::Copy, Event::WriteOld, Event::WriteNew]);
         events.extend([Event::AcceptLoss, Event::Abandon, Event::AbandonAcceptingLoss, Event::HandBackToNew]);
-        events.push(Event::Thaw);
+        events.extend([Event::Thaw, Event::LateFreeze]);
 
         let Some(leader) = &world.leader else { return };
         let Some(round) = &leader.round else {
@@ -790,7 +833,9 @@ impl Model for SwitchModel {
                 !(world.old_gives_timestamps() && world.new_gives_timestamps()) || world.may_split()
             }),
             Property::<Self>::always("one group accepts writes", |_, world| {
-                !(world.old_accepts_writes() && world.new_accepts_writes()) || world.may_lose_keys()
+                !(world.old_accepts_writes() && world.new_accepts_writes())
+                    || world.may_lose_keys()
+                    || world.waivers.has_thawed
             }),
             Property::<Self>::always("the new group has every key", |_, world| {
                 let has_all = world.group.is_some_and(|group| group.keys == world.acknowledged);
@@ -830,6 +875,10 @@ impl Model for SwitchModel {
             properties.push(Property::<Self>::sometimes("all old members are seen to stop", |_, world| {
                 world.stage() == Some(Stage::Stopped) && world.waivers == Waivers::default()
             }));
+            properties
+                .push(Property::<Self>::sometimes("tikv/pd is frozen after the switch back", |_, world| {
+                    world.etcd_is(&[EtcdState::FrozenLate]) && world.waivers == Waivers::default()
+                }));
         }
         properties
     }

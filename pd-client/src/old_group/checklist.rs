@@ -150,7 +150,7 @@ fn encryption(facts: &Facts<'_>) -> Option<String> {
     let method = facts.settings["security"]["encryption"]["data-encryption-method"].as_str()?;
     (!method.is_empty() && !method.eq_ignore_ascii_case("plaintext")).then(|| {
         "Regions are encrypted. Give each new member a master key in a file (docs/encryption.md), and keep the old \
-         key for the way back."
+         key for the switch back."
             .to_owned()
     })
 }

@@ -138,7 +138,8 @@ async fn hand_back(
             Some(old.members().iter().filter_map(|it| it.client_urls.first().cloned()).collect())
         }
         (None, None) if state.keeps_etcd && state.is_sealed => {
-            let text = "the old etcd is sealed, so its keys must move to the new group before the cluster can go back\n";
+            let text =
+                "the old etcd is sealed, so its keys must move to the new group before the switch back\n";
             return Err(Failure::local(text).advise(format!(
                 "`pd-ctl -u {} status` says what the switch is waiting for",
                 plain(&endpoint)

@@ -18,7 +18,7 @@ pub fn command() -> Command {
     Command::new(
         "adopt",
         "--check|--allow|--abandon <url> | --accept-loss",
-        "show what a takeover would migrate from a running tikv/pd, allow one in place, or abandon one",
+        "check a switch from a running tikv/pd, allow it in place, or switch back",
         Work::Flow(|session, args| Box::pin(run(session, args))),
     )
     .flag(Flag::switch("check", None, "client URL of the running tikv/pd, which is only read"))
@@ -27,7 +27,7 @@ pub fn command() -> Command {
         None,
         "after the check, let pd-rs start on the data directories of that tikv/pd",
     ))
-    .flag(Flag::switch("abandon", None, "give the cluster back to tikv/pd, at any step; takes the URL of any member"))
+    .flag(Flag::switch("abandon", None, "switch back to tikv/pd, at any step; accepts the URL of any member"))
     .flag(Flag::switch(
         "accept-loss",
         None,
@@ -72,8 +72,8 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
     let [url] = args.exactly()?;
     let allows = args.is_set("allow") && !args.is_set("check");
     if !args.is_set("check") && !allows {
-        return Err(Failure::typed("pd-ctl can check a takeover, but not perform it\n").advise(format!(
-            "`pd-ctl adopt --check {url}` shows what would be migrated. To take over, start a new member \
+        return Err(Failure::typed("pd-ctl can check a switch, but not perform it\n").advise(format!(
+            "`pd-ctl adopt --check {url}` shows what would be migrated. To switch, start a new member \
              with `pd-server --adopt {url}`, or run `pd-ctl adopt --allow {url}` and replace the members one at a time"
         )));
     }
@@ -111,7 +111,7 @@ async fn check(session: Session, args: Args) -> Result<CommandOutput, Failure> {
 
     if allows && obstacle.is_none() {
         old.allow_replacement().await.map_err(failed)?;
-        text += "\nThe switch is allowed. Replace the program of one member at a time, without a pause; the first one takes the cluster over.\n";
+        text += "\nThe switch is allowed. Replace the program of one member at a time, without a pause; pd-rs serves from the first one on.\n";
     }
 
     let json_rows = |is_taken: bool| -> Vec<Value> {
@@ -138,7 +138,7 @@ fn failed(error: pd_client::Error) -> Failure {
 async fn group_obstacle(old: &OldGroup, records: &[KeyValue], url: &str) -> Result<Option<String>, Failure> {
     Ok(match old.holder().await.map_err(failed)? {
         Holder::NewGroup(member) => Some(format!(
-            "it already belongs to the group of {}, at {}. To go back, run `pd-ctl adopt --abandon {url}`",
+            "it already belongs to the group of {}, at {}. To switch back, run `pd-ctl adopt --abandon {url}`",
             member.name,
             member.client_urls.join(",")
         )),

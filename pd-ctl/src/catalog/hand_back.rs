@@ -45,7 +45,7 @@ const REPORT_PAUSE: Duration = Duration::from_secs(10);
 const LEADER_MAX: Duration = Duration::from_secs(10);
 /// Longest wait for a step that needs no person.
 const STEP_MAX: Duration = Duration::from_secs(60);
-const AGAIN: &str = "the cluster has no PD until the hand-back is complete, so run the same command again";
+const AGAIN: &str = "the cluster has no PD until the switch back is complete, so run the same command again";
 const RESTARTS: &str = "Restart every TiDB, TiProxy and TiCDC now, and then one TiKV at a time: etcd's revisions have fallen, so their \
                         watches would miss changes.\n";
 const RESTART_IN_PLACE: &str = "Now restart all members together as tikv/pd, on the same data directories.\n  \
@@ -62,10 +62,10 @@ pub fn command() -> Command {
     Command::new(
         "hand-back",
         "<url>|--in-place",
-        "stop this group for good, and move the cluster to the fenced old tikv/pd or to a new one",
+        "switch back to the old tikv/pd or to a new one, which stops this group for good",
         Work::Flow(|session, args| Box::pin(run(session, args))),
     )
-    .flag(Flag::switch("in-place", None, "hand back to the tikv/pd whose members this group has replaced"))
+    .flag(Flag::switch("in-place", None, "switch back to the tikv/pd whose members this group has replaced"))
     .flag(Flag::switch("check", None, "only show whether it is possible"))
     .flag(Flag::text("file", Some(FILE), "where the records are kept until tikv/pd has them"))
 }
@@ -163,8 +163,9 @@ impl LastRecords {
             records.insert(key.into(), value.into());
         }
         let stopped = records.get(ClusterKeys::new(head.cluster_id).stopped().as_bytes());
-        let stopped = stopped
-            .ok_or_else(|| io::Error::other("its group was still serving, so it is not from a hand-back"))?;
+        let stopped = stopped.ok_or_else(|| {
+            io::Error::other("its group was still serving, so it is not from a switch back")
+        })?;
         let stopped = serde_json::from_slice(stopped)?;
         Ok(LastRecords { head, records, stopped })
     }
@@ -180,7 +181,8 @@ async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result
     let mut obstacles = state.obstacles.clone();
     if state.handed_back.is_some() {
         obstacles.push(
-            "this group has already stopped; `pd-ctl status` shows how to complete the hand-back".to_owned(),
+            "this group has already stopped; `pd-ctl status` shows how to complete the switch back"
+                .to_owned(),
         );
     }
 
@@ -271,7 +273,7 @@ async fn retire(
     file: &Path,
 ) -> Result<(), Failure> {
     if file.exists() {
-        let text = format!("{} is left from an earlier hand-back\n", file.display());
+        let text = format!("{} is left from an earlier switch back\n", file.display());
         return Err(Failure::typed(text).advise("nothing was changed; delete or move it, and run this again"));
     }
     let _ = fs::remove_file(Draft::path(file)?);
@@ -312,7 +314,7 @@ async fn fence(http: &Http, state: &HandBack, urls: &[String]) -> Result<OldGrou
             }
             Ok((_, Recipient::NeedsRestart)) if !std::mem::replace(&mut is_announced, true) => {
                 eprintln!(
-                    "The new tikv/pd has the ID of the cluster. Now restart its members, and the hand-back continues."
+                    "The new tikv/pd has the ID of the cluster. Now restart its members, and the switch back continues."
                 );
             }
             Ok((_, Recipient::NeedsRestart)) => {}

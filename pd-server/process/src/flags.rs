@@ -81,11 +81,11 @@ pub struct Flags {
     #[arg(long, value_name = "URLS")]
     pub join: Option<String>,
 
-    /// At the first start, take over a tikv/pd cluster from this data directory. Stop tikv/pd first
+    /// At the first start, switch from the tikv/pd that has this data directory. Stop tikv/pd first
     #[arg(long, value_name = "DIR")]
     pub take_over: Option<PathBuf>,
 
-    /// At the first start, take over the cluster of the tikv/pd running at this client URL, and stop that
+    /// At the first start, switch from the tikv/pd running at this client URL, and stop that
     /// tikv/pd. Run `pd-ctl adopt --check` first to see what is migrated
     #[arg(long, value_name = "URL")]
     pub adopt: Option<String>,

@@ -265,7 +265,7 @@ pub async fn back_to_the_fenced_group(program: Option<PathBuf>) -> Result<()> {
     // An ordinary backup does not show that our group has stopped.
     let backup = ours.directory().join("backup").display().to_string();
     ctl(&url, &["snapshot", "save", &backup], 0, "")?;
-    ctl(&old_url, &["hand-back", &old_url, "--file", &backup], 1, "is not from a hand-back")?;
+    ctl(&old_url, &["hand-back", &old_url, "--file", &backup], 1, "is not from a switch back")?;
     // These clients know only our address.
     let mut numbers = TimestampClients::start_for_tikv_pd(&ours.endpoints()).await?;
     numbers.further(50).await?;

@@ -22,7 +22,7 @@ fn trouble_check(trouble: &Trouble, member: &MemberPart) -> Option<Check> {
             Code::SwitchBlocked,
             format!(
                 "tikv/pd does not respond, and this group has not seen it stop, so it may have had the cluster back; start it on {}. \
-                 If that fails, and nobody has abandoned this switch, `pd-ctl adopt --accept-loss` goes on and loses nothing",
+                 If that fails, and nobody has switched back, `pd-ctl adopt --accept-loss` goes on and loses nothing",
                 names.join(", ")
             ),
         ),
@@ -77,9 +77,9 @@ fn progress_check(member: &MemberPart) -> Option<Check> {
     // After the seal, the way back needs a leader, so only the advice for a missing leader helps.
     if progress.old_etcd_serves && !progress.is_sealed && member.leader.is_none() {
         let summary =
-            "the switch has no leader; start this program on the replaced members, or go back".to_owned();
+            "the switch has no leader; start this program on the replaced members, or switch back".to_owned();
         let abandon =
-            Step::command(format!("pd-ctl adopt --abandon {}", member.address), "go back to tikv/pd")
+            Step::command(format!("pd-ctl adopt --abandon {}", member.address), "switch back to tikv/pd")
                 .only_if("you want to stay with tikv/pd");
         return Some(single(Code::SwitchUnfinished, summary, abandon));
     }
@@ -118,7 +118,7 @@ fn risk(member: &MemberPart) -> String {
 pub(super) fn without_the_voter(progress: &Progress) -> String {
     let restore = "run `pd-ctl snapshot save pd.snap` here, and restore that";
     match progress {
-        Progress { old_etcd_serves: true, is_sealed: false, .. } => "abandon the switch".to_owned(),
+        Progress { old_etcd_serves: true, is_sealed: false, .. } => "switch back to tikv/pd".to_owned(),
         Progress { old_etcd_serves: true, .. } => format!(
             "stop every tikv/pd, {restore}. What other programs have written to etcd since the switch began is then lost, so \
              restart TiDB and TiCDC"
@@ -138,7 +138,7 @@ pub(super) fn stopped(record: Option<&HandedBack>, progress: &Progress) -> Optio
         return Some(single(Code::HandedBack, summary, steps::show_members()));
     }
 
-    let (record, summary) = (record?, "this group has stopped for good, to hand its cluster back to tikv/pd");
+    let (record, summary) = (record?, "this group has stopped for good, for the switch back to tikv/pd");
     let command = format!("pd-ctl hand-back {}", record.target());
     Some(match record.etcd_log {
         // The members write tikv/pd's files themselves, and the command only waits for the restart.
@@ -147,11 +147,9 @@ pub(super) fn stopped(record: Option<&HandedBack>, progress: &Progress) -> Optio
             format!("{summary}. If the command that stopped it was interrupted, first run `{command}`"),
             Step::words("restart all members together as tikv/pd, on the same data directories"),
         ),
-        None => single(
-            Code::HandedBack,
-            summary.to_owned(),
-            Step::command(command, "finish the return to tikv/pd"),
-        ),
+        None => {
+            single(Code::HandedBack, summary.to_owned(), Step::command(command, "finish the switch back"))
+        }
     })
 }
 

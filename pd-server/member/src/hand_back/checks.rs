@@ -85,7 +85,7 @@ pub(super) fn warnings(kv: &Kv, keys: &Keys) -> Result<Vec<String>, KvError> {
     for (range, warning) in [
         (
             KeyRange::single(keys.users()),
-            "users, passwords and roles are not handed back, so they will not protect tikv/pd",
+            "users, passwords and roles are lost in the switch back, so they will not protect tikv/pd",
         ),
         (
             KeyRange::prefix(keys.global_gc_barriers()),
@@ -103,7 +103,7 @@ pub(super) fn warnings(kv: &Kv, keys: &Keys) -> Result<Vec<String>, KvError> {
     }
     let config = kv.get(&keys.config())?.and_then(|record| serde_json::from_slice(&record.value).ok());
     for kind in conversions::add_scheduler_args(&mut config.unwrap_or_default()) {
-        warnings.push(format!("a {kind} scheduler cannot be handed back; add it again afterwards"));
+        warnings.push(format!("a {kind} scheduler is lost in the switch back; add it again afterwards"));
     }
     Ok(warnings)
 }

@@ -139,7 +139,7 @@ pub async fn retire(pd: &Pd, writer: &Writer, request: HandBackRequest) -> Resul
     if !writer.txn(txn).await?.succeeded {
         return Err(RetireError::Contended);
     }
-    warn!("the cluster is handed back to tikv/pd, so this group has stopped for good");
+    warn!("the switch back to tikv/pd has begun, so this group has stopped for good");
     Ok(())
 }
 

@@ -104,7 +104,7 @@ pub(crate) async fn adopt(
                 return Err(failed(format!("{reason}. {}", after_fence(&url.to_string(), tls))));
             }
         };
-        warn!(reason, "retrying the takeover with the next member of the old group");
+        warn!(reason, "retrying the switch with the next member of the old group");
         sleep(TRY_PAUSE).await;
         (asked, tries) = (old.at_member(tries), tries + 1);
     }
@@ -159,7 +159,7 @@ pub(crate) fn after_fence(url: &str, tls: &Tls) -> String {
         false => String::new(),
     };
     format!(
-        "The old group may be without a leader now. Start this member again to continue, or go back with \
+        "The old group may be without a leader now. Start this member again to continue, or switch back with \
          `pd-ctl{files} adopt --abandon {url} --accept-loss`"
     )
 }
@@ -177,7 +177,7 @@ async fn stop_and_read(
         *fenced_at = None;
         if permit.is_some() && old.permit().await?.map(|it| it.given_ms) != permit.map(|it| it.given_ms) {
             return Err(Interruption::NotAllowed(format!(
-                "the switch was abandoned; {}",
+                "the permission for the switch was withdrawn; {}",
                 super::in_place::ALLOW_AGAIN
             )));
         }

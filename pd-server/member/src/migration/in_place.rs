@@ -37,7 +37,7 @@ const WAITS_FOR: &str =
     "this member needs the one that was replaced first, or else a majority of the members running tikv/pd";
 /// Without this, `adopt --abandon` and a member that has set the fence would send the operator to each other
 /// for ever.
-const HAS_NOT_SERVED: &str = "this member has never served, and needs a majority of the members running tikv/pd. To go back, \
+const HAS_NOT_SERVED: &str = "this member has never served, and needs a majority of the members running tikv/pd. To switch back, \
     start tikv/pd here and run `pd-ctl adopt --abandon URL`, with --accept-loss if that names this member";
 pub(super) const ALLOW_AGAIN: &str =
     "start tikv/pd on it again, and run `pd-ctl adopt --allow URL` for another switch";
@@ -344,7 +344,7 @@ async fn new_group<'a>(
     });
     let urls: Vec<ServerUrl> = join_all(asked).await.into_iter().flatten().collect();
     let first = urls.first()?;
-    info!(url = %first, "the cluster has been taken over from tikv/pd, so this member joins the new group");
+    info!(url = %first, "the switch from tikv/pd has begun, so this member joins the new group");
     Some(Found::New(urls))
 }
 

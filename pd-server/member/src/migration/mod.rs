@@ -176,8 +176,7 @@ impl Migration {
         waiting: &Waiting,
     ) -> Result<(), StartError> {
         let Some(files) = &self.files else { return Ok(()) };
-        let what =
-            "waiting for the records of the cluster; if the switch was abandoned, start tikv/pd here instead";
+        let what = "waiting for the records of the cluster; after a switch back, start tikv/pd here instead";
         waiting.set(what, std::iter::empty());
         let began = Instant::now();
         while self.kv.cluster_id().is_none() {

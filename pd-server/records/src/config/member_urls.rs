@@ -137,7 +137,7 @@ impl MemberUrls {
         }
         let source = flags.take_over.as_ref().map(|_| "--take-over").or(adopt.map(|_| "--adopt"));
         if let Some(flag) = source.filter(|_| self.initial_cluster.len() > 1 || !self.join.is_empty()) {
-            let reason = "one member takes the cluster over; start it without join and without other members in initial-cluster, and let the others join afterwards";
+            let reason = "one member begins the switch; start it without join and without other members in initial-cluster, and let the others join afterwards";
             return Err(wrong(flag, reason));
         }
         Ok(())

@@ -98,7 +98,7 @@ fn of_command(group: &mut Group, members: &[usize], unused: &[usize], read: &mut
             .filter(|ours| !ours.is_empty())
             .map(|ours| Action::Start(ours, Program::TikvPd));
     }
-    if output.contains("is left from an earlier hand-back") {
+    if output.contains("is left from an earlier switch back") {
         let _ = std::fs::remove_file(group.directory().join("hand-back.snapshot"));
     }
     let first = named(group, output.split_once(" has begun the switch")?.0).pop()?;

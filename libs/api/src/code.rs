@@ -193,7 +193,7 @@ codes! {
     SwitchBlocked, "SWITCH_BLOCKED", Down, "The switch from tikv/pd is blocked",
         "The etcd of tikv/pd has lost its quorum in the middle of a switch, and too few of its members are replaced to take its place. etcd's API is not served. After a restart of the leader, neither are timestamps. After `--adopt`, a group also waits like this if tikv/pd is silent and the group has not seen it stop.",
         "After 5 s without a response from that etcd.",
-        "Start the members that the message names on their data directories. If tikv/pd exits with `corrupt cluster` and this group has never served, stop this member, and start one with an empty directory and `--take-over`. If it has served and nobody has abandoned the switch, or if the old directories are lost for good, `pd-ctl adopt --accept-loss` goes on without the last writes to the old etcd.";
+        "Start the members that the message names on their data directories. If tikv/pd exits with `corrupt cluster` and this group has never served, stop this member, and start one with an empty directory and `--take-over`. If it has served and nobody has begun to switch back, or if the old directories are lost for good, `pd-ctl adopt --accept-loss` goes on without the last writes to the old etcd.";
     TwoEtcds, "TWO_ETCDS", Down, "The etcd of tikv/pd serves beside this group",
         "The etcd of tikv/pd has a quorum again although this group has taken its place, because a member was restored from a copy or started empty. What clients write there is lost, and a lock can have two holders.",
         "As soon as a member of tikv/pd serves a linearizable read.",
@@ -257,7 +257,7 @@ codes! {
     SwitchUnfinished, "SWITCH_UNFINISHED", Degraded, "The switch from tikv/pd is unfinished",
         "Members of tikv/pd remain after a switch. While most of them do, their etcd keeps serving TiDB and its tools, and garbage collection waits.",
         "Immediately.",
-        "Replace the next member, or go back with `pd-ctl adopt --abandon`. Once most members are replaced, remove one whose machine is lost with `pd-ctl member delete name NAME`. After `--adopt`, stop the old members, or run `pd-ctl adopt --accept-loss` if their machines are already off.";
+        "Replace the next member, or switch back with `pd-ctl adopt --abandon`. Once most members are replaced, remove one whose machine is lost with `pd-ctl member delete name NAME`. After `--adopt`, stop the old members, or run `pd-ctl adopt --accept-loss` if their machines are already off.";
     TikvPdInstalled, "TIKV_PD_INSTALLED", Degraded, "tikv/pd was installed by accident",
         "tikv/pd has replaced the program file of a running member, or tries to join the group. It cannot start here, so a member that restarts stays down.",
         "Within 15 s, and until a minute after the last attempt to join.",

@@ -132,8 +132,12 @@ pub(super) fn without_targets(
         }
     };
     let of_store = |store: StoreId| {
-        let has_majority = |slot: &Slot| cluster.check_majority(&cluster.index.view(*slot), now).is_ok();
-        let repairable = regions_on(cluster, store).take(SILENT_STORE_SCAN).filter(has_majority);
+        // A Region in a joint state can always take its next step, which says nothing about the repair.
+        let is_repairable = |slot: &Slot| {
+            let view = cluster.index.view(*slot);
+            !view.meta.is_joint() && cluster.check_majority(&view, now).is_ok()
+        };
+        let repairable = regions_on(cluster, store).take(SILENT_STORE_SCAN).filter(is_repairable);
         let all = repairable.take(SILENT_STORE_CHECKS).map(|slot| no_target(store, slot));
         Some((store, all.collect::<Option<Vec<_>>>()?.into_iter().next()?))
     };

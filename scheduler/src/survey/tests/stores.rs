@@ -344,3 +344,25 @@ fn a_finding_and_its_store_agree_on_the_size_of_small_regions() {
     let stores = scene.planner.survey_input(scene.now).stores;
     assert_eq!((scene.only().bytes, stores[1].bytes), (Some(5 << 20), 5 << 20));
 }
+
+#[test]
+fn a_region_in_a_joint_state_does_not_make_an_impossible_repair_look_possible() {
+    use crate::model::PeerRole::{DemotingVoter, IncomingVoter};
+
+    for joint in 0..3 {
+        let mut scene = Scene::new(4, 3);
+        let report = &mut scene.reports[joint];
+        let mut incoming = report.meta.peers[1];
+        (incoming.id.0, incoming.store, incoming.role) = (999, StoreId(4), IncomingVoter);
+        report.meta.peers[1].role = DemotingVoter;
+        report.meta.peers.push(incoming);
+        report.meta.epoch.conf_ver += 3;
+        scene.beat_regions();
+        put_store(&mut scene.planner, 4, NodeState::Removing, scene.now);
+        scene.stores.retain(|store| *store != 3);
+        scene.pass(30);
+        let outlooks = Vec::from_iter(scene.health().findings.into_iter().filter_map(|it| it.outlook));
+        let has_no_target = |outlook: &Outlook| matches!(outlook, Outlook::NoTarget(_));
+        assert!(!outlooks.is_empty() && outlooks.iter().all(has_no_target), "{outlooks:?}");
+    }
+}

@@ -84,6 +84,23 @@ fn each_command_says_what_it_is_for_and_none_hides_a_failure() {
     }
 }
 
+#[test]
+fn a_rejected_store_is_not_called_down_together_with_one_that_is() {
+    let is_of_all = |it: &Finding| matches!(it.cause, Some(RegionCause::AllStores(_)));
+    let cluster = ClusterPart {
+        rejected: vec![rejected(5, true)],
+        silent: vec![(4, StoreProblem::Down), (5, StoreProblem::Down)],
+        health: ClusterHealth {
+            findings: findings().into_iter().filter(is_of_all).collect(),
+            ..ClusterHealth::default()
+        },
+        ..whole()
+    };
+    let checks = health_status(Some(&cluster), &leader()).checks;
+    let headline = &checks.iter().find(|it| it.code == Code::RegionNoQuorum).unwrap().headline;
+    assert!(headline.starts_with("PD rejects store 5, and store 4 is disconnected"), "{headline}");
+}
+
 /// True for a placeholder whose value users do not know.
 fn is_unknown(word: &str) -> bool {
     let is_placeholder = word.len() > 1 && word.chars().all(|c| c.is_ascii_uppercase() || c == '_');

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use futures::future::join_all;
+use raft_core::STALL_LIMIT;
 use sim_os::{Crash, Host};
 use tokio::time::{sleep, timeout};
 
@@ -15,7 +16,7 @@ use crate::invariants::linearizable::client_of;
 use crate::invariants::pauses::Meter;
 use crate::invariants::slow_members;
 use crate::node::{Kind, Node};
-use crate::report::check;
+use crate::report::{self, check};
 use crate::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -78,6 +79,16 @@ pub struct Bounds {
 const NONE_MS: u64 = 150;
 /// An election takes up to 0.6 s, and as much again for each split vote.
 const FAILOVER_MS: u64 = 2_500;
+/// A new leader serves after five writes in a row. Each may wait for a sync in progress, and a new log file
+/// or a sync of the state takes about five more.
+const ELECTION_SYNCS: u32 = 15;
+/// The first write after that, including one that has failed at the old leader.
+const WRITE_SYNCS: u32 = 5;
+/// With other clients, up to ten writes of three syncs each can come first: calls that read before they
+/// write take turns, and a new leader completes the parts of an interrupted change of rules before any lookup.
+const QUEUED_SYNCS: u32 = 30;
+/// A leader whose writes fit into memory gives up on a hanging sync of its state after 30 s.
+const REPLACED_WITHIN: Duration = Duration::from_secs(45);
 /// Members have measured a new distance or starvation within this time.
 const ADAPTED_AFTER: Duration = Duration::from_secs(6);
 
@@ -101,6 +112,12 @@ impl Drill {
             cause: (!cause.is_empty()).then(|| cause.to_owned()),
         };
         let failover = |cause: &str| bounds(FAILOVER_MS, FAILOVER_MS, 1..=1, cause);
+        // If a majority is slow, no leader can be faster than its disks, so these bounds are counted in syncs.
+        let after_syncs = |sync: Duration, noticed: Duration, leader_changes, cause: &str| {
+            let queued = if world.plan.is_bare { 0 } else { QUEUED_SYNCS };
+            let reads = noticed + (ELECTION_SYNCS + queued) * sync;
+            Bounds { reads, writes: reads + WRITE_SYNCS * sync, ..bounds(0, 0, leader_changes, cause) }
+        };
         match self {
             Self::Stalls => {
                 let stalled = one_of([vec![host], followers, members]).unwrap_or_default();
@@ -277,31 +294,43 @@ impl Drill {
                 bounds(FAILOVER_MS, 10_000, 1..=1, &format!("the network of {name} was slow"))
             }
             Self::SlowVoters => {
+                let sync = millis(700, 2_000);
+                let bounds = after_syncs(sync, Duration::from_millis(FAILOVER_MS), 1..=3, "");
                 host.crash(Crash::Kill);
                 let _down = leader.keep_down(None);
-                set_sync(&followers[1..], millis(700, 2_000));
+                set_sync(&followers[1..], sync);
                 sleep(30 * second).await;
+                meter.until_served(bounds.writes).await;
                 set_sync(&followers, Duration::ZERO);
-                bounds(25_000, 28_000, 1..=3, "")
+                bounds
             }
             Self::SlowTransfer => {
-                set_sync(&members, millis(260, 500));
+                let sync = millis(260, 500);
+                let bounds = after_syncs(sync, Duration::ZERO, 1..=1, "");
+                set_sync(&members, sync);
                 sleep(10 * second).await;
                 let resigned = leader.exchange("POST /pd/api/v1/leader/resign", "").await;
                 check!(matches!(resigned, Some((200, _))), "{name} does not resign: {resigned:?}");
+                meter.until_served(bounds.writes).await;
                 set_sync(&members, Duration::ZERO);
-                // The election takes five syncs, and a new log file or a sync of the state as many again.
-                bounds(7_000, 10_000, 1..=1, "")
+                bounds
             }
             Self::SlowAndStuck => {
-                set_sync(&members, millis(260, 400));
+                let sync = millis(260, 400);
+                let bounds = after_syncs(sync, STALL_LIMIT, 1..=1, &format!("the disk of {name} stalled"));
+                set_sync(&members, sync);
                 sleep(10 * second).await;
                 hang_state(leader, 3 * second).await;
-                sleep(12 * second).await;
-                check!(world.leader().is_some_and(|(it, _)| it.host != host), "nobody has replaced {name}");
+                let replaced = async {
+                    while world.leader().is_none_or(|(it, _)| it.host == host) {
+                        sleep(second).await;
+                    }
+                };
+                check!(timeout(REPLACED_WITHIN, replaced).await.is_ok(), "nobody has replaced {name}");
+                meter.until_served(bounds.writes).await;
                 set_hung(&[host], false);
                 set_sync(&members, Duration::ZERO);
-                bounds(8_000, 12_000, 1..=1, &format!("the disk of {name} stalled"))
+                bounds
             }
             Self::FlappingFavourite => {
                 let others = || world.nodes(Kind::Member).into_iter().filter(|node| node.host != host);
@@ -339,6 +368,7 @@ fn set_distance(host: Host, others: &[Host], round_trip: Duration) {
 }
 
 fn set_sync(hosts: &[Host], sync: Duration) {
+    report::note("FAULT", format_args!("{} members sync in {sync:?}", hosts.len()));
     hosts.iter().for_each(|host| host.change_disk(|disk| disk.shortest_sync = sync));
 }
 

@@ -77,7 +77,8 @@ impl Plan {
             has_names: true,
             has_mixed_timeouts: false,
             cancelled_percent: 0,
-            is_bare: drill.is_some(),
+            // Without other clients, the bounds are tighter.
+            is_bare: drill.is_some() || percent(50),
             drills,
             ..plan
         }

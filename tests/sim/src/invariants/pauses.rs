@@ -16,7 +16,8 @@ use crate::report::{self, check};
 use crate::world::{Phase, World};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(40);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Above the time that a write takes with the slowest syncs, or the probe would miss its success.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A group must have been healthy for this long before a drill, so that connections that an earlier one broke
 /// are replaced.
 const SETTLED_AFTER: Duration = Duration::from_secs(6);
@@ -54,6 +55,14 @@ impl Meter {
             gaps.longest.take();
         }
         self.leader_changes.take();
+    }
+
+    /// Waits for the next read and write, so that the end of a fault cannot cut a pause short.
+    pub async fn until_served(&self, limit: Duration) {
+        let began = sim_os::now();
+        while sim_os::now() - began < limit && self.reads.last.get().min(self.writes.last.get()) <= began {
+            sleep(PROBE_INTERVAL).await;
+        }
     }
 }
 

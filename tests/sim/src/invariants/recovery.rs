@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use pd_kv::keys::Keys;
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use sim_os::{Crash, Trap};
@@ -39,6 +41,13 @@ pub async fn check(world: &'static World) {
     }
     let off: Vec<_> = lost.iter().map(|node| node.keep_down(Some(Crash::PowerCut))).collect();
     force(world, survivor).await;
+
+    // Until a store has reported, the survivor would give way to the old group.
+    let provisional = Keys::new(world.header().await.map_or(0, |header| header.cluster_id)).provisional();
+    until("the recovery is final", async || {
+        count(world, survivor, provisional.clone(), false).await == Some(0)
+    })
+    .await;
 
     report::fault("return of old members", "");
     lost.iter().for_each(|node| node.state.lock().is_superseded = true);
@@ -77,8 +86,12 @@ async fn force(world: &World, survivor: &'static Node) {
 }
 
 async fn has_key(world: &World, node: &Node, serializable: bool) -> bool {
-    let request = RangeRequest { key: KEY.into(), serializable, ..Default::default() };
-    world.call(KvClient::new(node.channel.clone()).range(request)).await.is_ok_and(|found| found.count == 1)
+    count(world, node, KEY.into(), serializable).await == Some(1)
+}
+
+async fn count(world: &World, node: &Node, key: Bytes, serializable: bool) -> Option<i64> {
+    let request = RangeRequest { key, serializable, ..Default::default() };
+    Some(world.call(KvClient::new(node.channel.clone()).range(request)).await.ok()?.count)
 }
 
 async fn until(what: &str, is_done: impl AsyncFn() -> bool) {

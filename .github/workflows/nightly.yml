@@ -67,7 +67,7 @@ jobs:
             run: make sim SEEDS=500 ARGS="--recovery --first $((GITHUB_RUN_NUMBER * 500))"
           - name: incidents
             cache: sim
-            run: make sim SEEDS=500 ARGS="--incidents --first $((GITHUB_RUN_NUMBER * 500))"
+            run: make sim SEEDS=2000 ARGS="--incidents --first $((GITHUB_RUN_NUMBER * 2000))"
           - name: deliberate bugs
             run: make sim-bugs
           - name: fuzzing

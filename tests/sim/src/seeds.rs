@@ -17,8 +17,9 @@ use crate::{Arguments, incidents};
 /// Real time after which a seed counts as stuck, as in a loop without a system call. An unoptimised one needs
 /// a minute or two, but the tests give it only the CPU time that others leave.
 const STUCK_AFTER: Duration = Duration::from_secs(1_500);
-/// This many incidents must reach every health code that they can.
-const COVERAGE_SEEDS: u64 = 500;
+/// This many incidents must reach every health code that they can. The rarest ingredients occur in one
+/// of 200, so fewer would miss a code by chance.
+const COVERAGE_SEEDS: u64 = 2_000;
 /// Interval of the progress lines if the output is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// Settings of glibc's allocator for threads that take turns. They save a tenth of a run, and do not change

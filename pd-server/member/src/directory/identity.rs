@@ -357,7 +357,9 @@ mod tests {
         assert!(check_handshake(&ours, &copied).is_err(), "the same id from another directory");
 
         let stranger = check_handshake(&ours, &identity("pd9", 9)).unwrap_err().to_string();
-        assert!(stranger.starts_with("pd9 is not a member of this group, which consists of pd1, pd2. To add"));
+        assert!(
+            stranger.starts_with("pd9 is not a member of this group, which consists of pd1, pd2. To add")
+        );
         let fresh = identity("pd1", 1);
         assert!(matches!(
             check_handshake(&fresh, &identity("pd9", 9)),

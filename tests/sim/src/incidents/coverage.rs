@@ -6,7 +6,7 @@ use api::{Code, Health};
 
 use crate::report;
 
-/// Codes that no incident reaches, with the reason. Tests with real processes cover them.
+/// Codes that no incident reaches, with the reason. Other tests cover them.
 const OUT_OF_REACH: &[(&str, &[Code])] = &[
     (
         "needs TLS, encryption or a configuration file",
@@ -45,7 +45,13 @@ const OUT_OF_REACH: &[(&str, &[Code])] = &[
             Code::RegionPending,
             Code::RegionLeftover,
             Code::RegionCrowded,
+            Code::RegionLastReplica,
         ],
+    ),
+    ("PD or the operator usually cures it before it is seen", &[Code::StoreDamaged, Code::RegionSilent]),
+    (
+        "needs a new store, or Regions that PD has never heard of",
+        &[Code::StoreUnreachable, Code::KeysUnroutable],
     ),
     (
         "the drills and `--recovery` strike the members' network and disks",

@@ -116,6 +116,8 @@ impl Ingredient {
             || (self, other) == (Self::StoreAtTakenAddress, Self::StoresSwapAddresses)
             // PD would know nothing about those Regions, so it could not name a store to restart.
             || (self, other) == (Self::RegionsElectNoLeader, Self::GroupIsLost)
+            // A store tells its version only when it starts.
+            || (self, other) == (Self::StoreOfNewVersion, Self::GroupIsLost)
             || self == Self::DrStops && needs_plain_rules)
     }
 

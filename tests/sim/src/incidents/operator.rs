@@ -186,9 +186,14 @@ impl Operator {
     }
 
     /// After a restore, the runbook says to update the settings if the preview shows that they are outdated.
+    /// Moves that the loss has interrupted leave a few replicas that are right to remove.
     async fn likes_preview(&mut self) -> bool {
         let Some(preview) = self.preview.take() else { return false };
-        let is_alarming = preview.contains("permanently removed");
+        let peers =
+            self.scene.model.borrow().regions.iter().map(|it| it.meta.peers.len()).collect::<Vec<_>>();
+        let surplus: usize = peers.iter().map(|peers| peers.saturating_sub(self.scene.replicas)).sum();
+        let removed = preview.split_once("permanently removed").map(|(start, _)| numbers(start).last());
+        let is_alarming = removed.is_some_and(|count| count.is_none_or(|count| count > surplus as u64));
         if is_alarming && self.scene.group.was_recovered.get() {
             self.run(&format!("config set max-replicas {}", self.scene.replicas)).await;
         }

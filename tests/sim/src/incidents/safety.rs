@@ -14,8 +14,10 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Faults cost copies, but PD never takes a Region below the number that it had or that the owner wants.
 pub async fn check_copies(scene: &Scene) {
-    let mut before = BTreeMap::new();
+    let (mut before, mut last_seen) = (BTreeMap::new(), BTreeMap::new());
     loop {
+        let now = sim_os::now();
+        last_seen.extend(scene.machines_where(|it| it.power != Power::Gone).iter().map(|it| (it.id, now)));
         for region in &scene.model.borrow().regions {
             let has_data = |store: &u64| {
                 let may_be_damaged =
@@ -28,8 +30,11 @@ pub async fn check_copies(scene: &Scene) {
             };
             let voters = Vec::from_iter(region.voters());
             let earlier: Vec<u64> = before.insert(region.meta.id, voters.clone()).unwrap_or_default();
-            let [had, has] =
-                [&earlier, &voters].map(|stores| stores.iter().filter(|id| has_data(id)).count());
+            // A move may end on a store whose loss PD cannot know of yet.
+            let was_just_lost =
+                |store: &u64| last_seen.get(store).is_some_and(|at| *at < now && now - *at < NOTICED_WITHIN);
+            let had = earlier.iter().filter(|id| has_data(id)).count();
+            let has = voters.iter().filter(|id| has_data(id) || was_just_lost(id)).count();
             let id = region.meta.id;
             check!(
                 has >= had.min(scene.fewest_replicas.get()),

@@ -113,7 +113,9 @@ fn check_who_is_down(scene: &Scene, check: &Check, status: &Status) {
     let blamed = match check.cause.as_ref().and_then(|cause| cause.subject.as_ref()) {
         Some(api::Subject::Store(id)) => vec![*id],
         _ if ["All stores", "No store"].iter().any(|it| check.headline.starts_with(it)) => {
-            scene.machines_where(|_| true).iter().map(|it| it.id).collect()
+            // A new store that PD has never accepted is none of its stores.
+            let known = scene.machines_where(|it| !it.is_rejected || scene.replicas_on(it.id) > 0);
+            known.iter().map(|it| it.id).collect()
         }
         _ => {
             let is_there = |it: &Machine| check.location.as_ref().is_none_or(|place| place.contains(it.zone));
@@ -124,7 +126,9 @@ fn check_who_is_down(scene: &Scene, check: &Check, status: &Status) {
                 .collect()
         }
     };
-    for store in blamed.into_iter().filter(|_| says_down) {
+    let down_part = check.headline.strip_prefix("PD rejects ").and_then(|rest| rest.split_once(", and "));
+    let is_meant = |store: &u64| down_part.is_none_or(|(_, down)| down.contains(&store.to_string()));
+    for store in blamed.into_iter().filter(|store| says_down && is_meant(store)) {
         let is_calling = scene.machine(store).as_ref().is_some_and(Machine::calls_pd);
         check!(!is_calling, "store {store} is calling PD:\n{}", status.text);
         report::checked("stores that are called down", 1);

@@ -65,11 +65,13 @@ pub struct Plan {
 impl Plan {
     pub fn draw(has_stores: bool, drill: Option<Drill>) -> Self {
         let plan = Self::with_faults(has_stores);
-        let drills: Vec<Drill> = match drill {
+        let mut drills: Vec<Drill> = match drill {
             Some(drill) => vec![drill],
             None if percent(15) => (0..2).filter_map(|_| one_of(Drill::value_variants()).copied()).collect(),
             None => return plan,
         };
+        // Afterwards, no priority returns leadership to that member for minutes, which other drills expect.
+        drills.sort_by_key(|drill| *drill == Drill::CutFromClients);
         Self {
             members: plan.members.max(3),
             faults: Vec::new(),

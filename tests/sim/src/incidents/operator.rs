@@ -269,8 +269,13 @@ impl Operator {
             let by_address = text.contains(&format!(":{}", it.port));
             names_all || by_address || check.stores.iter().any(|id| *id == it.id || Some(*id) == it.unmounted)
         };
-        for machine in scene.machines_where(is_named) {
+        // Without a leader, nobody tells PD which store is cut off. The logs to which the check points do.
+        let is_in_logs = |it: &Machine| {
+            has(Code::RegionSilent) && matches!(it.defect, Some(Defect::CutFromStores | Defect::WrongAddress))
+        };
+        for machine in scene.machines_where(|it| is_named(it) || is_in_logs(it)) {
             let is_explained = match machine.defect {
+                _ if is_in_logs(&machine) => true,
                 Some(Defect::Disk(_)) => has(Code::StoreFull) || has(Code::StoreLowSpace),
                 Some(Defect::CutFromPd) => is_silent,
                 Some(Defect::CutFromStores) => has(Code::PeerDown),

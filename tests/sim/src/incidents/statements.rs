@@ -25,12 +25,16 @@ pub struct Claims {
     repairs: BTreeMap<u64, (Duration, usize)>,
     /// For each kind of work, the latest time by which its first estimate would be fair.
     ends: BTreeMap<String, Duration>,
+    /// Whether a Region had too many voters at the last look. PD may not have heard of their removal yet.
+    had_surplus: bool,
 }
 
 impl Claims {
     pub async fn check(&mut self, scene: &Scene, status: &Status) {
+        let has_surplus = scene.model.borrow().regions.iter().any(|it| it.voters().count() > scene.replicas);
+        let had_surplus = std::mem::replace(&mut self.had_surplus, has_surplus);
         if scene.calm_for() < SETTLED {
-            *self = Claims::default();
+            *self = Claims { had_surplus: has_surplus, ..Claims::default() };
             return;
         }
         status.health.checks.iter().for_each(|check| check_who_is_down(scene, check, status));
@@ -40,7 +44,7 @@ impl Claims {
         if scene.group.working().len() < scene.world.plan.members {
             check_members(scene).await;
         }
-        if !status.health.work.is_empty() {
+        if !status.health.work.is_empty() && !has_surplus && !had_surplus {
             check_preview(scene).await;
         }
     }
@@ -160,13 +164,9 @@ async fn check_members(scene: &Scene) {
 
 /// A new store makes PD remove no replica for good.
 async fn check_preview(scene: &Scene) {
-    let has_surplus = scene.model.borrow().regions.iter().any(|it| it.voters().count() > scene.replicas);
     let is_as_meant = scene.mistakes.borrow().is_empty() && !scene.group.was_recovered.get();
     let (preview, _) = scene.ctl("plan join").await;
-    check!(
-        has_surplus || !is_as_meant || !preview.contains("permanently removed"),
-        "a false warning: {preview}"
-    );
+    check!(!is_as_meant || !preview.contains("permanently removed"), "a false warning: {preview}");
 }
 
 pub async fn check_events(scene: &Scene) {

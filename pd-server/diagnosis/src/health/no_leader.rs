@@ -55,8 +55,11 @@ fn remedies(member: &MemberPart) -> impl Iterator<Item = Step> {
     let missing = || member.others.iter().filter(|it| it.votes() && it.healthy == Some(false));
     let stopped = names(missing().filter(|it| !it.is_empty));
     let alone = may_continue_alone(member).then(|| {
-        Step::words(format!("restart only {} with --force-new-cluster", member.name))
-            .irreversible_if(format!("the data of {} is lost for good", names(missing())))
+        Step::words(format!(
+            "keep the lost members off, and restart only {} with --force-new-cluster",
+            member.name
+        ))
+        .irreversible_if(format!("the data of {} is lost for good", names(missing())))
     });
     (!stopped.is_empty()).then(|| start(&stopped)).into_iter().chain(alone)
 }

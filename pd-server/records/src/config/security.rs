@@ -97,9 +97,7 @@ pub(super) fn check_own<'a>(
     match urls.into_iter().find(|url| !url.is_https() && tls.is_on() && !tls.allows_plain_text()) {
         Some(url) => Err(wrong(
             key,
-            format!(
-                "{url} is plain text, but this member has certificates; write https, or set security.allow-plain-text while the group moves to TLS"
-            ),
+            format!("{url} is plain text, but this member has certificates; write https instead"),
         )),
         None => Ok(()),
     }

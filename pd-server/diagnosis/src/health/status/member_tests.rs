@@ -39,7 +39,7 @@ fn only_a_member_with_the_state_advises_to_continue_alone() {
     let survivor = MemberPart { leader: None, leading: false, serves: false, ..with_lost_members() };
     let expected = [
         "next: start pd-server on pd-3",
-        "next: restart only pd-1 with --force-new-cluster  # only if the data of pd-2, pd-3 is lost for good, as this cannot be undone",
+        "next: keep the lost members off, and restart only pd-1 with --force-new-cluster  # only if the data of pd-2, pd-3 is lost for good, as this cannot be undone",
     ];
     assert_eq!(remedies(&survivor), expected);
     assert_eq!(remedies(&MemberPart { bootstrapped: Some(false), ..survivor }), expected[..1]);

@@ -15,18 +15,11 @@ const LONG_WAIT_MS: u64 = 60 * 60_000;
 /// The template of the headline, unless that of the finding's code says it all.
 pub fn headline(finding: &Finding, part: &ClusterPart) -> Option<String> {
     // A rejected store only looks as if it were down.
-    let (rejected, others): (Vec<u64>, Vec<u64>) =
-        silent_stores(finding, part).into_iter().partition(|store| part.is_rejected(*store));
-    if !rejected.is_empty() {
-        let is = if others.len() == 1 { "is" } else { "are" };
-        return Some(match others[..] {
-            [] => Code::StoreRejected.headline().to_owned(),
-            _ => format!(
-                "PD rejects {}, and {} {is} disconnected",
-                store_names(&rejected),
-                store_names(&others)
-            ),
-        });
+    let silent = silent_stores(finding, part);
+    match silent.iter().filter(|store| part.is_rejected(**store)).count() {
+        0 => {}
+        all if all == silent.len() => return Some(Code::StoreRejected.headline().to_owned()),
+        _ => return Some("Stores are disconnected or rejected".to_owned()),
     }
     if let Some(text) = finding.outage.as_ref().and_then(of_location) {
         return Some(text);

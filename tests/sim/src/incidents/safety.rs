@@ -33,7 +33,8 @@ pub async fn check_copies(scene: &Scene) {
             // A move may end on a store whose loss PD cannot know of yet.
             let was_just_lost =
                 |store: &u64| last_seen.get(store).is_some_and(|at| *at < now && now - *at < NOTICED_WITHIN);
-            let had = earlier.iter().filter(|id| has_data(id)).count();
+            let had =
+                earlier.iter().filter(|id| has_data(id) || was_just_lost(id) && voters.contains(id)).count();
             let has = voters.iter().filter(|id| has_data(id) || was_just_lost(id)).count();
             let id = region.meta.id;
             check!(

@@ -130,8 +130,9 @@ fn check_who_is_down(scene: &Scene, check: &Check, status: &Status) {
                 .collect()
         }
     };
-    let down_part = check.headline.strip_prefix("PD rejects ").and_then(|rest| rest.split_once(", and "));
-    let is_meant = |store: &u64| down_part.is_none_or(|(_, down)| down.contains(&store.to_string()));
+    let is_meant = |store: &u64| {
+        !(check.headline.contains("or rejected") && scene.machine(*store).is_some_and(|it| it.is_rejected))
+    };
     for store in blamed.into_iter().filter(|store| says_down && is_meant(store)) {
         let is_calling = scene.machine(store).as_ref().is_some_and(Machine::calls_pd);
         check!(!is_calling, "store {store} is calling PD:\n{}", status.text);

@@ -26,7 +26,7 @@
 //!   lost, and no timestamp is repeated unless the operator has declared the new group lost. Such writes build
 //!   on outdated values, and the command tells the operator to restart the programs that make them.
 //! - A request to freeze can arrive after the switch back, and stops tikv/pd's timestamps. Its sender undoes
-//!   it. If the sender is gone by then, `adopt --abandon` does, and nothing is lost.
+//!   it. If the sender is gone or has timed out by then, `adopt --abandon` does, and nothing is lost.
 //! - Frozen members cannot start again. So if most of them stop before the keys have been imported or the alarm
 //!   has been lifted, and the new group has stopped for good, only `--take-over` is left. It keeps all keys, but
 //!   before the import it loses what the new group has changed in PD's own records. That takes two faults, and

@@ -132,13 +132,15 @@ test-upgrade: $(if $(OLD_PROGRAMS),,last-release) ## Upgrade a group from the la
 real-programs: ## Download TiKV, TiDB, tikv/pd and their tools with tiup: REAL=v8.5.7 or REAL=latest
 	@tools/scripts/real-programs $(REAL)
 
+# These need programs that are not part of a release of TiDB, so only a directory can have them.
+REAL_SKIPPED = soak:: $(if $(realpath $(REAL)),,clients:: kubernetes:: tiup::)
 BUILD_REAL = $(BUILD) --bin pd-server --bin pd-ctl --bin store --test real
 RUN_REAL = REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(NEXTEST) run $(CRATES) --cargo-quiet --test real --no-capture -- --ignored
 
 .PHONY: test-real
 test-real: ## Test with the real TiKV and TiDB: REAL=v8.5.7, REAL=latest or REAL=DIR, PD=tikv-pd, T=name
 	@$(BUILD_REAL)
-	@$(addprefix OLD_PROGRAMS=,$(or $(OLD_PROGRAMS),$(wildcard $(RELEASED)))) $(RUN_REAL) --skip soak:: $(T) $(TEST_ARGS)
+	@$(addprefix OLD_PROGRAMS=,$(or $(OLD_PROGRAMS),$(wildcard $(RELEASED)))) $(RUN_REAL) $(addprefix --skip ,$(REAL_SKIPPED)) $(T) $(TEST_ARGS)
 
 .PHONY: soak
 soak: ## Run optimised members with the real TiKV and TiDB under faults for two hours: REAL=DIR, MINUTES=30, BIN_DIR=DIR

@@ -11,8 +11,6 @@ permissions:
 env:
   # The release that pd-rs is compared with.
   TESTED: v8.5.7
-  # These tests need programs that are not part of a release of TiDB.
-  OTHER_PROGRAMS: "--skip clients:: --skip kubernetes:: --skip tiup::"
 
 jobs:
   check:
@@ -23,11 +21,11 @@ jobs:
         include:
           - name: real programs
             cache: real
-            run: make real-programs last-release test-real REAL="$TESTED" ARGS="$OTHER_PROGRAMS --skip comparison::"
+            run: make real-programs last-release test-real REAL="$TESTED" ARGS="--skip comparison::"
           - name: newest real programs
             cache: real
             run: |
-              make real-programs last-release test-real REAL=latest ARGS="$OTHER_PROGRAMS --skip comparison:: --skip monitoring::"
+              make real-programs last-release test-real REAL=latest ARGS="--skip comparison:: --skip monitoring::"
           - name: comparison with tikv/pd
             cache: test
             run: |
@@ -83,7 +81,7 @@ jobs:
     timeout-minutes: 350
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init --shm-size 1g --ulimit nofile=1048576
+      options: --privileged --init --shm-size 6g --ulimit nofile=1048576
     steps:
       - uses: actions/checkout@v4
         with:

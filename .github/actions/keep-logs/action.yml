@@ -11,6 +11,8 @@ runs:
         path: |
           /tmp/*/**/*.log
           /dev/shm/cluster-*/**/*.log
+          /tmp/power-cuts-*/**/cut-*
+          /dev/shm/power-cuts-*/**/cut-*
           target/nextest/*/junit.xml
           target/sim/sim
           tests/fuzz/artifacts

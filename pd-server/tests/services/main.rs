@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod abandoned_writes;
 mod boot;
 mod broken_connections;
 mod calls;

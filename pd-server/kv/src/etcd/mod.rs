@@ -156,21 +156,20 @@ impl Etcd {
         if txn.puts(&|key| !self.writer.is_exempt_from_quota(key)) {
             self.writer.check_quota()?;
         }
-        self.run_to_completion(|etcd| async move {
-            let _memory = memory;
-            if let Some(plain) = txn.to_plain() {
-                let _shared = etcd.writing.read().await;
-                match txn.attached().try_for_each(|(lease, key)| etcd.check_lease(lease, key)) {
-                    Ok(()) => return Ok(etcd.writer.txn(plain).await?.into()),
-                    // Without conditions it is certain that the operation is executed.
-                    Err(error) if txn.conditions.is_empty() => return Err(error),
-                    Err(_) => {}
+        if let Some(plain) = txn.to_plain() {
+            let shared = self.writing.clone().read_owned().await;
+            match txn.attached().try_for_each(|(lease, key)| self.check_lease(lease, key)) {
+                Ok(()) => {
+                    let write = |etcd: Self| async move { Ok(etcd.writer.txn(plain).await?.into()) };
+                    return self.run_to_completion((shared, memory), write).await;
                 }
+                // Without conditions it is certain that the operation is executed.
+                Err(error) if txn.conditions.is_empty() => return Err(error),
+                Err(_) => {}
             }
-            let _alone = etcd.writing.write().await;
-            etcd.resolve(txn).await
-        })
-        .await
+        }
+        let alone = self.writing.clone().write_owned().await;
+        self.run_to_completion((alone, memory), |etcd| async move { etcd.resolve(txn).await }).await
     }
 
     /// Grants the lease of a TiDB's server ID again if TiDB writes the ID with a lease that this group does
@@ -194,11 +193,8 @@ impl Etcd {
     /// through it, too. Otherwise, a transaction could check its conditions before such a write, and execute
     /// its operations after it.
     pub async fn plain_txn(&self, txn: Txn) -> Result<TxnResult, KvError> {
-        self.run_to_completion(|etcd| async move {
-            let _shared = etcd.writing.read().await;
-            etcd.writer.txn(txn).await
-        })
-        .await
+        let shared = self.writing.clone().read_owned().await;
+        self.run_to_completion(shared, |etcd| async move { etcd.writer.txn(txn).await }).await
     }
 
     /// Decides which operations of a transaction are executed, and executes them. If one of them writes, the
@@ -237,9 +233,9 @@ impl Etcd {
         }
         self.writer.check_quota()?;
         let ttl_s = ttl_s.max(TTL_S_MIN);
-        self.run_to_completion(|etcd| async move {
-            // The end of an earlier lease with this ID would otherwise end the new one, too.
-            let _shared = etcd.writing.read().await;
+        // The end of an earlier lease with this ID would otherwise end the new one, too.
+        let shared = self.writing.clone().read_owned().await;
+        self.run_to_completion(shared, |etcd| async move {
             loop {
                 let id = if asked_id == 0 { rand::random_range(1..=i64::MAX) } else { asked_id };
                 let record = etcd.keys.lease(id);
@@ -278,8 +274,8 @@ impl Etcd {
 
     /// Ends a lease and deletes its keys. Returns the revision that does so.
     pub async fn revoke(&self, id: i64) -> Result<Revision, LeaseError> {
-        self.run_to_completion(|etcd| async move {
-            let _alone = etcd.writing.write().await;
+        let alone = self.writing.clone().write_owned().await;
+        self.run_to_completion(alone, |etcd| async move {
             if !etcd.leases.has(id) {
                 return Err(LeaseError::NotFound);
             }
@@ -359,13 +355,24 @@ impl Etcd {
         Ok((done.revision, ended))
     }
 
-    async fn run_to_completion<T, E, F>(&self, write: impl FnOnce(Self) -> F) -> Result<T, E>
+    /// Keeps `held` until the write has ended, even if the caller goes away. The caller waits for the lock
+    /// itself, because on a slow disk, the writes of clients that have given up would starve all others.
+    async fn run_to_completion<T, E, F>(
+        &self,
+        held: impl Send + 'static,
+        write: impl FnOnce(Self) -> F,
+    ) -> Result<T, E>
     where
         T: Send + 'static,
         E: From<KvError> + Send + 'static,
         F: Future<Output = Result<T, E>> + Send + 'static,
     {
-        state::run_to_completion(write(self.clone())).await?
+        let write = write(self.clone());
+        state::run_to_completion(async move {
+            let _held = held;
+            write.await
+        })
+        .await?
     }
 }
 

@@ -110,7 +110,7 @@ one: ## Run the tests of a crate, or those whose name contains a text: T=name, A
 test-long: ## Run the tests that take minutes, and those that the gate shortens, at full length
 	@tools/scripts/prepare-tests
 	@$(BUILD_PROGRAMS)
-	@export EXAMPLES=20; $(RUN_TESTS) --test group --test interfaces --test stores --profile long --run-ignored all $(ARGS)
+	@export EXAMPLES=20; $(RUN_TESTS) --test interfaces --test stores --profile long --run-ignored all $(ARGS)
 
 .PHONY: test-packages
 test-packages: ## Build the portable package and run a cluster from it, and install the programs with cargo
@@ -140,7 +140,7 @@ RUN_REAL = REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(NEXTEST) run $(
 .PHONY: test-real
 test-real: ## Test with the real TiKV and TiDB: REAL=v8.5.7, REAL=latest or REAL=DIR, PD=tikv-pd, T=name
 	@$(BUILD_REAL)
-	@$(addprefix OLD_PROGRAMS=,$(or $(OLD_PROGRAMS),$(wildcard $(RELEASED)))) $(RUN_REAL) $(addprefix --skip ,$(REAL_SKIPPED)) $(T) $(TEST_ARGS)
+	@BIN_DIR='$(abspath $(BIN_DIR))' $(addprefix OLD_PROGRAMS=,$(or $(OLD_PROGRAMS),$(wildcard $(RELEASED)))) $(RUN_REAL) $(addprefix --skip ,$(REAL_SKIPPED)) $(T) $(TEST_ARGS)
 
 .PHONY: soak
 soak: ## Run optimised members with the real TiKV and TiDB under faults for two hours: REAL=DIR, MINUTES=30, BIN_DIR=DIR

@@ -85,9 +85,11 @@ async fn get(tls: &Tls, url: &str) -> Result<String> {
 }
 
 /// Waits until each member serves a client with these certificates.
+/// A member responds to [`PING`] before it has started, and then closes the connections of that time.
 async fn all_respond(cluster: &Cluster, tls: &Tls) -> Result<()> {
     for url in cluster.endpoints() {
-        eventually("a response over TLS", TIMEOUT, async || get(tls, &format!("{url}{PING}")).await).await?;
+        eventually("a response over TLS", TIMEOUT, async || get(tls, &format!("{url}/pd/ping")).await)
+            .await?;
     }
     Ok(())
 }

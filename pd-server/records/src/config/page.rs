@@ -59,8 +59,8 @@ const MISTAKES: &str = "
 
 Check a file with `pd-server --config FILE --config-check`. An unknown key, a value outside its range, or a wrong value of a setting without
 effect does not stop a member, because tikv/pd starts with most of these too. The member uses the default, and warns in its log and as
-`MEMBER_CONFIG` in `pd-ctl status`. Any other mistake stops the member. So does an unknown
-key in `security.roles` and, with encryption, any mistake in its section.
+`MEMBER_CONFIG` in `pd-ctl status`. Any other mistake stops the member. So does an unknown key in `security.roles` and, with encryption, any
+mistake in its section.
 ";
 
 const REPORTED: &str = "

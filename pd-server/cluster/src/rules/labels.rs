@@ -13,7 +13,7 @@ use pd_records::keyspaces::KeyMode;
 use pd_records::region_labels::{LabelSet, PresentLabels, StoredLabels};
 use pd_records::tso::WallClock;
 use scheduler::{LabelsOverlap, Planner, StoreId, Time};
-use tokio::sync::{Mutex, MutexGuard, mpsc};
+use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard, mpsc};
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
@@ -40,7 +40,7 @@ pub(crate) struct RegionLabelOwner {
     /// The rules that the planner has.
     present: ArcSwap<PresentLabels>,
     /// Lets one update run at a time, from the check of a change until the planner has the new rules.
-    update_lock: Mutex<LastUpdate>,
+    update_lock: Arc<Mutex<LastUpdate>>,
     /// The stores that the planner has chosen for affinity groups and that are not recorded yet, by the ID of
     /// the group.
     choices: parking_lot::Mutex<BTreeMap<String, StoreChoice>>,
@@ -113,7 +113,7 @@ impl RegionLabelOwner {
             wall,
             requests,
             present: ArcSwap::new(present),
-            update_lock: Mutex::new(LastUpdate::Finished),
+            update_lock: Arc::new(Mutex::new(LastUpdate::Finished)),
             choices: parking_lot::Mutex::default(),
         }
     }
@@ -139,7 +139,8 @@ impl RegionLabelOwner {
             choices.iter().for_each(|(group, choice)| set.accept_stores(group, &choice.old, &choice.new));
             Ok(())
         };
-        if let Err(error) = self.change(&Author::leader(), edit).await {
+        let last_update = Arc::clone(&self.update_lock).lock_owned().await;
+        if let Err(error) = self.change(last_update, &Author::leader(), edit).await {
             warn!(%error, groups = choices.len(), "the stores of affinity groups were not recorded");
         }
     }
@@ -182,10 +183,10 @@ impl RegionLabelOwner {
     /// first.
     async fn change(
         &self,
+        mut last_update: OwnedMutexGuard<LastUpdate>,
         author: &Author,
         edit: impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError> + Send + Sync,
     ) -> Result<(), RuleChangeError> {
-        let mut last_update = self.update_lock.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             let stored = self.read(*last_update).await?;
             // All of this is one computation, because each takes the other tasks of this thread to another
@@ -303,9 +304,10 @@ impl Cluster {
         edit: impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError> + Send + Sync + 'static,
     ) -> Result<(), RuleChangeError> {
         let labels = Arc::clone(&self.labels);
+        let last_update = Arc::clone(&labels.update_lock).lock_owned().await;
         // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was
         // stored.
-        run_to_completion(async move { labels.change(&author, edit).await }).await?
+        run_to_completion(async move { labels.change(last_update, &author, edit).await }).await?
     }
 }
 

@@ -13,7 +13,7 @@ use pd_records::config::{ReplicatedConfig, Settings};
 use pd_records::placement_rules::{BadRule, CompiledRules, RuleRecord, RuleSet, error_text};
 use pd_records::region_labels::AffinityError;
 use scheduler::{LabelsOverlap, PlacementRule, PlacementRules, Planner, Refusal, RuleError, Time};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::{Mutex, OwnedMutexGuard, mpsc};
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
@@ -69,7 +69,7 @@ pub(crate) struct PlacementRuleOwner {
     /// The value of `enable-placement-rules` with which the planner has got `current`. `None` from the start
     /// of a write until the planner has the rules, and also afterwards if the write fails. It is locked from
     /// the check of a change until the planner follows it.
-    followed: Mutex<Option<bool>>,
+    followed: Arc<Mutex<Option<bool>>>,
 }
 
 /// A change whose rules are each valid by themselves.
@@ -107,7 +107,7 @@ impl PlacementRuleOwner {
         let rules = compiled.rules().clone();
         standby.compiled_rules.store(Arc::new(compiled));
         let current = ArcSwap::from_pointee(set.clone());
-        let followed = Mutex::new(Some(is_enabled(&settings)));
+        let followed = Arc::new(Mutex::new(Some(is_enabled(&settings))));
         (PlacementRuleOwner { standby, keys, writer, replicated_config, requests, current, followed }, rules)
     }
 
@@ -149,10 +149,10 @@ impl PlacementRuleOwner {
     /// stores.
     async fn change(
         &self,
+        mut followed: OwnedMutexGuard<Option<bool>>,
         author: &Author,
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync,
     ) -> Result<Vec<Refusal>, RuleChangeError> {
-        let mut followed = self.followed.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             if followed.is_none() {
                 self.writer.finish().await?;
@@ -289,9 +289,10 @@ impl Cluster {
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync + 'static,
     ) -> Result<Vec<Refusal>, RuleChangeError> {
         let rules = Arc::clone(&self.rules);
+        let followed = Arc::clone(&rules.followed).lock_owned().await;
         // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was
         // stored.
-        run_to_completion(async move { rules.change(&author, edit).await }).await?
+        run_to_completion(async move { rules.change(followed, &author, edit).await }).await?
     }
 }
 

@@ -72,14 +72,14 @@ pub(crate) struct Holds {
     clock: Arc<WallClock>,
     stored: ArcSwap<Vec<Entry>>,
     /// Held from the check of a change to its write, so that each check sees all earlier holds.
-    pub changing: Mutex<()>,
+    pub changing: Arc<Mutex<()>>,
 }
 
 impl Holds {
     pub fn load(kv: &Kv, keys: &Keys, clock: Arc<WallClock>) -> Result<Self, KvError> {
         let found = kv.get(&keys.health(HOLDS_RECORD))?;
         let stored = found.and_then(|found| serde_json::from_slice(&found.value).ok()).unwrap_or_default();
-        Ok(Self { clock, stored: ArcSwap::from_pointee(stored), changing: Mutex::default() })
+        Ok(Self { clock, stored: ArcSwap::from_pointee(stored), changing: Arc::default() })
     }
 
     pub fn in_force(&self) -> Vec<Hold> {
@@ -180,8 +180,9 @@ impl Cluster {
     /// Adds a hold if its stores may stop, or if it is a renewal. It replaces the same person's hold of the
     /// same stores.
     pub async fn hold(self: Arc<Self>, session: Arc<LeaderSession>, mut hold: Hold) -> Result<(), HoldError> {
+        let one = Arc::clone(&self.holds.changing).lock_owned().await;
         run_to_completion(async move {
-            let _one = self.holds.changing.lock().await;
+            let _one = one;
             let safe = |check: StopCheck| {
                 if check.ok || check.awaits_dr_state {
                     Ok(())
@@ -236,8 +237,9 @@ impl Cluster {
         stores: Vec<u64>,
         holder: Holder,
     ) -> Result<(), HoldError> {
+        let one = Arc::clone(&self.holds.changing).lock_owned().await;
         run_to_completion(async move {
-            let _one = self.holds.changing.lock().await;
+            let _one = one;
             let holds = release(self.holds.entries(), &stores, &holder)?;
             self.save_holds(&session, Some(holds)).await
         })

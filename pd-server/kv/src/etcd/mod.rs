@@ -355,8 +355,7 @@ impl Etcd {
         Ok((done.revision, ended))
     }
 
-    /// Keeps `held` until the write has ended, even if the caller goes away. The caller waits for the lock
-    /// itself, because on a slow disk, the writes of clients that have given up would starve all others.
+    /// Keeps `held` until the write has ended, even if the caller goes away.
     async fn run_to_completion<T, E, F>(
         &self,
         held: impl Send + 'static,

@@ -159,7 +159,8 @@ impl Writer {
 }
 
 /// Runs a write in its own task, so that it completes even if the client disconnects. A write that is dropped
-/// would release its locks before it is applied.
+/// would release its locks before it is applied. Wait for those locks before this call, or else the writes of
+/// clients that have given up pile up on a slow disk.
 pub async fn run_to_completion<T: Send + 'static>(
     change: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, KvError> {

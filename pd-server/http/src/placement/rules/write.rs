@@ -159,10 +159,13 @@ async fn set(change: RuleChange, rules: Vec<RuleRecord>, done: &'static str) -> 
     let edited = Arc::clone(&rules);
     // Of two rules with the same name, the last one wins, as in tikv/pd.
     let edit = move |set: &mut RuleSet| edited.iter().try_for_each(|rule| set.set_rule(rule));
+    if change.is_dry_run || !rules.iter().any(RuleRecord::is_default_rule) {
+        return change.make(done, edit).await;
+    }
     // Runs to completion even if the client disconnects. Otherwise `max-replicas` might not follow the rule.
     let both = run_to_completion(async move {
         let response: HttpResult = change.make(done, edit).await;
-        if response.is_ok() && !change.is_dry_run {
+        if response.is_ok() {
             change.follow_default_rule(&rules).await;
         }
         response

@@ -123,10 +123,9 @@ $(RELEASED):
 	tools/scripts/build-release '$(BASE)' $@
 
 .PHONY: test-upgrade
-test-upgrade: export OLD_PROGRAMS ?= $(RELEASED)
 test-upgrade: $(if $(OLD_PROGRAMS),,last-release) ## Upgrade a group from the last release under load, and roll it back
 	@$(BUILD_PROGRAMS)
-	@$(RUN_IGNORED) --test group -E 'test(/^upgrade::/)' $(ARGS)
+	@export OLD_PROGRAMS='$(abspath $(or $(OLD_PROGRAMS),$(RELEASED)))'; $(RUN_IGNORED) --test group -E 'test(/^upgrade::/)' $(ARGS)
 
 .PHONY: real-programs
 real-programs: ## Download TiKV, TiDB, tikv/pd and their tools with tiup: REAL=v8.5.7 or REAL=latest
@@ -140,7 +139,7 @@ RUN_REAL = REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(NEXTEST) run $(
 .PHONY: test-real
 test-real: ## Test with the real TiKV and TiDB: REAL=v8.5.7, REAL=latest or REAL=DIR, PD=tikv-pd, T=name
 	@$(BUILD_REAL)
-	@BIN_DIR='$(abspath $(BIN_DIR))' $(addprefix OLD_PROGRAMS=,$(or $(OLD_PROGRAMS),$(wildcard $(RELEASED)))) $(RUN_REAL) $(addprefix --skip ,$(REAL_SKIPPED)) $(T) $(TEST_ARGS)
+	@BIN_DIR='$(abspath $(BIN_DIR))' $(addprefix OLD_PROGRAMS=,$(or $(abspath $(OLD_PROGRAMS)),$(wildcard $(RELEASED)))) $(RUN_REAL) $(addprefix --skip ,$(REAL_SKIPPED)) $(T) $(TEST_ARGS)
 
 .PHONY: soak
 soak: ## Run optimised members with the real TiKV and TiDB under faults for two hours: REAL=DIR, MINUTES=30, BIN_DIR=DIR

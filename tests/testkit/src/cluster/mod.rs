@@ -115,12 +115,17 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts all processes. Waits until a PD leader serves and every store is Up.
+    /// Starts all processes. Waits until a PD leader serves, every member has started and every store is Up.
     pub async fn start(setup: Setup) -> Result<Cluster> {
         let mut cluster = Cluster::prepare(setup)?;
         cluster.start_members()?;
         cluster.wait_for_pd_leader().await?;
         cluster.start_stores()?;
+        // A majority can elect a leader before the last member has started.
+        for url in cluster.endpoints() {
+            eventually("the start of a member", TIMEOUT, async || http::get(&format!("{url}/pd/ping")).await)
+                .await?;
+        }
         // Without stores, PD is not bootstrapped and knows no store.
         if !cluster.stores.is_empty() {
             cluster.wait_for_stores_up(cluster.stores.len()).await?;

@@ -50,7 +50,7 @@ const RESTARTS: &str = "Restart every TiDB, TiProxy and TiCDC now, and then one 
                         watches would miss changes.\n";
 const RESTART_IN_PLACE: &str = "Now restart all members together as tikv/pd, on the same data directories.\n  \
     tiup: cluster stop -R pd, cluster patch --offline --overwrite -R pd, cluster start -R pd\n  \
-    tidb-operator: set the old image and delete the pods; 1.x must first be forced (docs/kubernetes.md, Go back)\n";
+    tidb-operator: set the old image and delete the pods; 1.x must first be forced (docs/kubernetes.md, Switch back)\n";
 /// No member can remove that directory itself, because it runs from there until it is restarted.
 pub const LEFTOVER: &str = "Once all members run tikv/pd, delete `switch-*` in their data directories, where pd-rs kept its files.\n";
 pub const SEE_ITS_LOG: &str =

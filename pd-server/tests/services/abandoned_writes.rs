@@ -93,10 +93,14 @@ enum Rules {
 async fn change(cluster: Arc<Cluster>, kind: Rules, edit: impl Fn() + Send + Sync + 'static) {
     match kind {
         Rules::Placement => {
-            let changed = cluster.change_placement_rules(Author::default(), move |_| {
-                edit();
-                Ok(())
-            });
+            let changed = cluster.change_placement_rules(
+                Author::default(),
+                move |_| {
+                    edit();
+                    Ok(())
+                },
+                async {},
+            );
             changed.await.unwrap();
         }
         Rules::Labels => {

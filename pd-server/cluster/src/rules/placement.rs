@@ -282,17 +282,24 @@ impl Cluster {
     }
 
     /// Changes placement rules, all or none. Once the change is durable and the planner follows it, this
-    /// returns the rules that newly lack stores, the worst first. `edit` may run more than once.
+    /// returns the rules that newly lack stores, the worst first. `edit` may run more than once. `then` runs
+    /// after a successful change, even if the client has given up meanwhile.
     pub async fn change_placement_rules(
         &self,
         author: Author,
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync + 'static,
+        then: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Vec<Refusal>, RuleChangeError> {
         let rules = Arc::clone(&self.rules);
         let followed = Arc::clone(&rules.followed).lock_owned().await;
         // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was
         // stored.
-        run_to_completion(async move { rules.change(followed, &author, edit).await }).await?
+        run_to_completion(async move {
+            let newly_short = rules.change(followed, &author, edit).await?;
+            then.await;
+            Ok(newly_short)
+        })
+        .await?
     }
 }
 

@@ -11,7 +11,6 @@ use http::{Response, StatusCode};
 use pd_app::AppState;
 use pd_cluster::{CallError, Cluster, ForecastError, RuleChangeError};
 use pd_diagnosis::health::forecast::to_api;
-use pd_kv::state::run_to_completion;
 use pd_records::author::Author;
 use pd_records::config::Draft;
 use pd_records::placement_rules::{BadRule, Bundle, GroupRecord, RuleRecord, RuleSet};
@@ -50,6 +49,8 @@ pub struct RuleChange {
     has_several: bool,
     /// The change is only tried out.
     is_dry_run: bool,
+    /// The number of replicas of a default rule that the request sets.
+    default_count: Option<i64>,
 }
 
 impl FromRequestParts<AppState> for RuleChange {
@@ -67,6 +68,7 @@ impl FromRequestParts<AppState> for RuleChange {
             author,
             has_several: true,
             is_dry_run: query.flag("dry-run").map_err(json::bad_request)?,
+            default_count: None,
         })
     }
 }
@@ -82,7 +84,8 @@ impl RuleChange {
         if self.is_dry_run {
             return self.forecast(edit).await;
         }
-        let changed = self.cluster.change_placement_rules(self.author.clone(), edit).await;
+        let changed =
+            self.cluster.change_placement_rules(self.author.clone(), edit, self.follow_default_rule()).await;
         let newly_short = changed.map_err(|error| rejected(&error, self.has_several))?;
         let warnings: String =
             newly_short.iter().take(SHORT_RULES_MAX).map(|rule| format!(" Warning: {rule}.")).collect();
@@ -108,13 +111,16 @@ impl RuleChange {
     }
 
     /// As in tikv/pd, `max-replicas` follows the number of replicas of a default rule that a user sets.
-    async fn follow_default_rule(&self, rules: &[RuleRecord]) {
-        let Some(rule) = rules.iter().rfind(|rule| rule.is_default_rule()) else { return };
-        let count = Value::from(rule.count);
-        let edit = |draft: &mut Draft| draft.set("replication.max-replicas", &count);
-        let by: &str = if self.author.caller.is_empty() { "http" } else { &self.author.caller };
-        if let Err(error) = self.session.configure(by, edit).await {
-            warn!(%error, count = rule.count, "max-replicas does not follow the default placement rule");
+    fn follow_default_rule(&self) -> impl Future<Output = ()> + use<> {
+        let (session, count, caller) =
+            (Arc::clone(&self.session), self.default_count, self.author.caller.clone());
+        async move {
+            let Some(count) = count else { return };
+            let edit = |draft: &mut Draft| draft.set("replication.max-replicas", &Value::from(count));
+            let by: &str = if caller.is_empty() { "http" } else { &caller };
+            if let Err(error) = session.configure(by, edit).await {
+                warn!(%error, count, "max-replicas does not follow the default placement rule");
+            }
         }
     }
 }
@@ -155,25 +161,10 @@ pub async fn set_rules(change: RuleChange, body: Bytes) -> HttpResult {
 }
 
 async fn set(change: RuleChange, rules: Vec<RuleRecord>, done: &'static str) -> HttpResult {
-    let rules = Arc::new(rules);
-    let edited = Arc::clone(&rules);
     // Of two rules with the same name, the last one wins, as in tikv/pd.
-    let edit = move |set: &mut RuleSet| edited.iter().try_for_each(|rule| set.set_rule(rule));
-    if change.is_dry_run || !rules.iter().any(RuleRecord::is_default_rule) {
-        return change.make(done, edit).await;
-    }
-    // Runs to completion even if the client disconnects. Otherwise `max-replicas` might not follow the rule.
-    let both = run_to_completion(async move {
-        let response: HttpResult = change.make(done, edit).await;
-        if response.is_ok() {
-            change.follow_default_rule(&rules).await;
-        }
-        response
-    });
-    match both.await {
-        Ok(response) => response,
-        Err(error) => Err(json::failed(error)),
-    }
+    let default_count = rules.iter().rfind(|rule| rule.is_default_rule()).map(|rule| rule.count);
+    let edit = move |set: &mut RuleSet| rules.iter().try_for_each(|rule| set.set_rule(rule));
+    RuleChange { default_count, ..change }.make(done, edit).await
 }
 
 pub async fn batch(change: RuleChange, body: Bytes) -> HttpResult {

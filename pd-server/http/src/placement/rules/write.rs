@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{Response, StatusCode};
 use pd_app::AppState;
@@ -111,17 +112,17 @@ impl RuleChange {
     }
 
     /// As in tikv/pd, `max-replicas` follows the number of replicas of a default rule that a user sets.
-    fn follow_default_rule(&self) -> impl Future<Output = ()> + use<> {
+    fn follow_default_rule(&self) -> BoxFuture<'static, ()> {
         let (session, count, caller) =
             (Arc::clone(&self.session), self.default_count, self.author.caller.clone());
-        async move {
+        Box::pin(async move {
             let Some(count) = count else { return };
             let edit = |draft: &mut Draft| draft.set("replication.max-replicas", &Value::from(count));
             let by: &str = if caller.is_empty() { "http" } else { &caller };
             if let Err(error) = session.configure(by, edit).await {
                 warn!(%error, count, "max-replicas does not follow the default placement rule");
             }
-        }
+        })
     }
 }
 

@@ -301,5 +301,11 @@ async fn a_bad_rule_is_refused_and_changes_nothing() -> Result<()> {
     ensure!(status == 200, "{status} {text}");
     let after = rules(&cluster).await?;
     ensure!(after[0]["id"] == "default" && after[0]["count"] == 1, "{after}");
+
+    // The configuration follows the default rule too.
+    let rule = json!({"group_id": "pd", "id": "default", "role": "voter", "count": 2});
+    accepted(&cluster, Method::POST, "rule", &rule).await?;
+    let replication = done(&cluster, Method::GET, "v1/config/replicate", &Value::Null).await?;
+    ensure!(serde_json::from_str::<Value>(&replication)?["max-replicas"] == 2, "{replication}");
     cluster.passed()
 }

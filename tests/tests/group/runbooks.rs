@@ -28,7 +28,7 @@ async fn follow(cluster: &mut Cluster, commands: Vec<String>) -> Result<()> {
             ["systemctl", "stop", "pd-server"] if !member.process().is_running() => {}
             ["systemctl", "stop", "pd-server"] => member.kill()?,
             ["systemctl", "start", "pd-server"] | ["systemctl", "enable", "--now", "pd-server"] => {
-                member.start()?
+                member.start()?;
             }
             ["systemctl", "edit", ..] => member.process_mut().start_mut().arguments.push(FORCE.into()),
             ["mv", from, to] => std::fs::rename(from, to)?,

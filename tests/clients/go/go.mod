@@ -1,7 +1,8 @@
 module tests/clients
 
-go 1.25.12
+go 1.27.0
 
+// The versions are those that client-go requires, because its users run it with them.
 require (
 	github.com/pingcap/kvproto v0.0.0-20260608025309-50b863799195
 	github.com/pingcap/log v1.1.1-0.20221110025148-ca232912c9f3

@@ -4,7 +4,7 @@ description: Uploads what a failed job has left behind.
 runs:
   using: composite
   steps:
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v7
       with:
         name: logs-${{ github.job }}-${{ strategy.job-index }}-${{ github.run_attempt }}
         # A failed test keeps its directory. A seed of the simulation repeats only with the same program.

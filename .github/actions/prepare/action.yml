@@ -14,13 +14,13 @@ runs:
         git config --global --add safe.directory "$PWD"
         rustup component add clippy rustfmt
     # Debian's versions of these two are too old for the tests.
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v7
       with:
         go-version-file: tests/clients/go/go.mod
         cache-dependency-path: tests/clients/go/go.sum
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v7
       with:
-        node-version: 20
+        node-version-file: tests/browser/package.json
     - if: inputs.cache != ''
       uses: Swatinem/rust-cache@v2
       with:
@@ -29,7 +29,7 @@ runs:
         # Caches of pull requests would evict that of main, which all of them can use.
         save-if: ${{ github.ref == 'refs/heads/main' }}
     # Caches are saved in reverse order, so this one is safe before the step above cleans the target directory.
-    - uses: actions/cache@v4
+    - uses: actions/cache@v6
       with:
         path: |
           target/releases

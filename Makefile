@@ -35,7 +35,6 @@ BUILD = $(CARGO) build --profile test $(CRATES) --examples
 BUILD_ALL = $(BUILD) --lib --bins --tests
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAMS := $(TARGET)/debug
-BUILD_MESSAGES = $(BUILD_ALL) --quiet --message-format=json
 # Everything that the tests of the crate `tests` run.
 BUILD_PROGRAMS = $(BUILD) $(addprefix --bin ,pd-server pd-ctl store playground)
 WITH = tools/scripts/with
@@ -156,9 +155,8 @@ generate: ## Rewrite all generated files
 lint: formatted ## Check formatting, clippy and the web page, without running Rust tests
 	@cargo clippy --version >/dev/null
 	tools/scripts/lint-ui
-	@$(BUILD_ALL)
-	@# Cargo repeats the warnings of crates that it need not compile again. `-D warnings` would need a build of its own.
-	@messages=$$($(BUILD_MESSAGES)); if grep -q '"level":"warning"' <<<"$$messages"; then echo "error: fix the warnings above" >&2; exit 1; fi
+	@# Unlike `-D warnings`, this needs no build of its own.
+	@CARGO_BUILD_WARNINGS=deny $(BUILD_ALL) --keep-going
 
 .PHONY: formatted
 formatted:
@@ -199,7 +197,7 @@ check-tag: ## Check that a tag matches the version and the changelog: TAG=v1.2.0
 	@grep -qxF '## $(VERSION)' CHANGELOG.md || { echo "error: CHANGELOG.md has no section $(VERSION)" >&2; exit 1; }
 
 .PHONY: fuzz
-fuzz: ## Fuzz each parser for a minute (needs nightly Rust and a C++ compiler): PARSER=http_query, ARGS=-max_total_time=600
+fuzz: ## Fuzz each parser for a minute (needs a C++ compiler): PARSER=http_query, ARGS=-max_total_time=600
 	@$(WITH) cargo-fuzz tools/scripts/fuzz $(ARGS)
 
 .PHONY: power-cuts

@@ -4,7 +4,6 @@
 //! newest snapshot and the revision that was last sent. A client that does not read for 5 s gets the event
 //! `resync` and then all data again.
 
-use std::convert::Infallible;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,8 +103,7 @@ impl Streams {
             pace: TIMEOUTS,
         };
         tokio::spawn(pump.run(place, awake));
-        let mut response =
-            Response::new(Body::from_stream(ReceiverStream::new(body).map(Ok::<_, Infallible>)));
+        let mut response = Response::new(Body::from_stream(ReceiverStream::new(body).map(Ok::<_, !>)));
         let kind = HeaderValue::from_static("text/event-stream; charset=utf-8");
         response.headers_mut().insert(CONTENT_TYPE, kind);
         // Proxies that buffer responses would break the stream.

@@ -3,16 +3,13 @@
 #![allow(unsafe_code, reason = "the allocator's options and its collection have no safe way")]
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t};
+use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set_default};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// `mi_option_purge_delay` in mimalloc's header. The Rust crate has no name for it.
-const PURGE_DELAY: mi_option_t = 15;
 /// Time after which free memory returns to the system, in ms. Updates replace pages of the Region index all
 /// the time. With the allocator's default of 1 s, each of a million Regions takes about 50 bytes more
 /// (`make bench`).
@@ -28,7 +25,7 @@ pub fn set_up() {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     // SAFETY: the option is a number in a table of the allocator, which refuses unknown ones. Only a change
     // by another thread at the same time would be unsafe, and no other thread exists yet.
-    unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) }
+    unsafe { mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS) }
 }
 
 /// Call it when a thread of the runtime has no more work. It returns the memory that this thread has
@@ -46,24 +43,12 @@ pub fn collect_when_idle() {
 
 /// Wakes the idle threads of the runtime regularly, so that they [collect](collect_when_idle). It must run
 /// outside of these threads, because only tasks from outside are sure to wake one.
-pub async fn wake_idle_threads() -> Infallible {
+pub async fn wake_idle_threads() -> ! {
     let runtime = tokio::runtime::Handle::current();
     loop {
         tokio::time::sleep(2 * COLLECT_INTERVAL).await;
         for _ in 0..runtime.metrics().num_workers() {
             runtime.spawn(async {});
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use libmimalloc_sys::mi_option_get;
-
-    /// Checks that the number fits the built-in version of mimalloc. No other option has the default 1,000.
-    #[test]
-    fn the_option_is_the_one_that_is_meant() {
-        // SAFETY: as above, and no thread writes the option.
-        assert_eq!(unsafe { mi_option_get(super::PURGE_DELAY) }, 1_000);
     }
 }

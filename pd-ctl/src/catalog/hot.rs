@@ -94,17 +94,13 @@ async fn history(session: Session, args: Args) -> Result<CommandOutput, Failure>
 /// The body of the request: a time in ms since 1970, and conditions as pairs of a key and a value.
 fn history_filter(args: &Args) -> Result<Value, Failure> {
     let [start, end, conditions @ ..] = &args.words[..] else { return Err(Failure::usage()) };
-    let pairs = conditions.chunks_exact(2);
-    if !pairs.remainder().is_empty() {
-        return Err(Failure::usage());
-    }
+    let (pairs, []) = conditions.as_chunks::<2>() else { return Err(Failure::usage()) };
     let wrong = |name: &str, expected: &str, word: &str| {
         Failure::typed(format!("{NO_HISTORY}{name} should be a {expected},but got {word}\n"))
     };
     let time = |name: &str, word: &String| word.parse::<i64>().map_err(|_| wrong(name, "number", word));
     let mut filter = json!({"start_time": time("start_time", start)?, "end_time": time("end_time", end)?});
-    for pair in pairs {
-        let [key, value] = pair else { continue };
+    for [key, value] in pairs {
         match key.as_str() {
             "hot_region_type" => filter["hot_region_type"] = json!([input::plain(value)]),
             "region_id" | "store_id" | "peer_id" => {

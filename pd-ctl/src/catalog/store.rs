@@ -165,7 +165,7 @@ fn pairs(words: &[String]) -> Result<Map<String, Value>, Failure> {
     let labels = match equations() {
         Some(labels) if !words.is_empty() => Some(labels),
         _ if words.is_empty() || words.len() % 2 == 1 => None,
-        _ => Some(words.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect()),
+        _ => Some(words.as_chunks().0.iter().map(|[key, value]| (key.as_str(), value.as_str())).collect()),
     };
     match labels {
         Some(labels) => Ok(labels

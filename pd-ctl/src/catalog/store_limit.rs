@@ -110,7 +110,8 @@ fn all(words: &[String]) -> Result<ApiRequest, Failure> {
         body["type"] = json!(kind);
     }
     if !labels.is_empty() {
-        let pairs = labels.chunks_exact(2).map(|pair| (pair[0].clone(), Value::from(pair[1].as_str())));
+        let pairs =
+            labels.as_chunks().0.iter().map(|[key, value]| (key.clone(), Value::from(value.as_str())));
         body["labels"] = Value::Object(pairs.collect::<Map<_, _>>());
     }
     Ok(ApiRequest::post("/pd/api/v1/stores/limit", body))

@@ -103,7 +103,7 @@ impl ClusterData {
 
     /// The health status. `None` until a member has reported it.
     pub fn health_status(&self) -> Option<Severity> {
-        Some(self.health.verdict).filter(|_| self.health.as_of_ms > 0)
+        (self.health.as_of_ms > 0).then_some(self.health.verdict)
     }
 
     /// Whether there is no leader. Data that only a leader has then comes from the last one.

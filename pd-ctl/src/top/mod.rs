@@ -103,7 +103,7 @@ fn plain_frame(
     width: u16,
     height: u16,
 ) -> Result<String, Failure> {
-    let cannot = |error: std::convert::Infallible| Failure::local(format!("{error}\n"));
+    let cannot = |error: !| Failure::local(format!("{error}\n"));
     let mut terminal = Terminal::new(TestBackend::new(width, height)).map_err(cannot)?;
     let screen = Screen::without_selection();
     terminal.draw(|frame| frame::draw(frame, cluster_data, &screen, theme, now_ms)).map_err(cannot)?;

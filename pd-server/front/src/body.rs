@@ -226,7 +226,6 @@ impl Drop for UnsentBytes {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::pin::pin;
 
     use futures::stream;
@@ -256,7 +255,7 @@ mod tests {
         let of_connection = Arc::new(Semaphore::new(100)).try_acquire_many_owned(4).unwrap();
         let memory = Memory { of_connection, in_total: budget.try_take(4).unwrap() };
         let frames = [Frame::data(Bytes::from("data")), Frame::trailers(HeaderMap::new())];
-        let frames = StreamBody::new(stream::iter(frames.map(Ok::<_, Infallible>)));
+        let frames = StreamBody::new(stream::iter(frames.map(Ok::<_, !>)));
         let mut body = guarded(Body::new(frames), &memory.into());
         let bytes = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert!(futures::poll!(pin!(body.frame())).is_pending());
@@ -286,7 +285,7 @@ mod tests {
     #[tokio::test]
     async fn a_client_that_waits_for_data_does_not_stall() {
         let guards = ResponseGuards::default();
-        let mut body = guarded(Body::from_stream(stream::pending::<Result<Bytes, Infallible>>()), &guards);
+        let mut body = guarded(Body::from_stream(stream::pending::<Result<Bytes, !>>()), &guards);
         guards.begin_waiting();
         assert!(futures::poll!(pin!(body.frame())).is_pending());
         assert!(!stalls(&guards).await);

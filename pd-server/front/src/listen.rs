@@ -1,6 +1,5 @@
 //! Accepts the connections of clients, and serves each until it ends.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -115,7 +114,7 @@ impl Port {
         let protocols = protocols(spawner.clone());
         let service = service_fn(|request: Request<Incoming>| {
             let (front, connection) = (Arc::clone(&self.front), Arc::clone(&connection));
-            front.respond(request.map(Body::new), connection, &spawner).map(Ok::<_, Infallible>)
+            front.respond(request.map(Body::new), connection, &spawner).map(Ok::<_, !>)
         });
         let stream = TokioIo::new(AuthorityRepair::new(MinReadRate::new(stream, opened)));
         let mut serving = pin!(protocols.serve_connection(stream, service));

@@ -2,8 +2,6 @@
 //! member responds, because requests that need the leader are forwarded before a handler sees them, so a
 //! handler only decodes, calls the owner of the data, and encodes.
 
-#![expect(clippy::result_large_err, reason = "the error of a handler is its response, see `HttpResult`")]
-
 mod codec;
 mod control;
 mod dashboard_source;

@@ -1,6 +1,5 @@
 //! The author of a change, for the log.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 
 use axum::extract::FromRequestParts;
@@ -48,7 +47,7 @@ impl Author {
 
 /// The HTTP API puts the author into the extensions of each request that can change something.
 impl<S: Sync> FromRequestParts<S> for Author {
-    type Rejection = Infallible;
+    type Rejection = !;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
         Ok(parts.extensions.get().cloned().unwrap_or_default())

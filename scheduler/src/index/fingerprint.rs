@@ -27,14 +27,12 @@ fn peer(hash: u64, peer: &Peer) -> u64 {
 
 fn bytes(hash: u64, bytes: &[u8]) -> u64 {
     let mut hash = mix(hash, bytes.len() as u64);
-    let mut words = bytes.chunks_exact(8);
-    for word in &mut words {
-        let mut eight = [0; 8];
-        eight.copy_from_slice(word);
-        hash = mix(hash, u64::from_le_bytes(eight));
+    let (words, remainder) = bytes.as_chunks();
+    for word in words {
+        hash = mix(hash, u64::from_le_bytes(*word));
     }
     let mut rest = [0; 8];
-    rest[..words.remainder().len()].copy_from_slice(words.remainder());
+    rest[..remainder.len()].copy_from_slice(remainder);
     mix(hash, u64::from_le_bytes(rest))
 }
 

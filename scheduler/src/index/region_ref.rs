@@ -253,7 +253,6 @@ impl ScannedRegions<'_> {
     }
 
     /// The Regions in key order.
-    #[must_use]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = RegionRef<'_>> {
         let (reader, store_ids, table) = (self.reader, self.store_ids.as_slice(), Some(&self.table));
         self.runs.iter().flat_map(move |(page, run)| {

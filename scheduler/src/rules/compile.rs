@@ -2,7 +2,6 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -103,7 +102,7 @@ impl PlacementRules {
         let mut lists = self.lists.edit();
         let Ok(segments) = self.segments.changed(removed, added, |_, _, spans| {
             let content = applied(spans).into_iter().map(|ranked| Arc::clone(&ranked.rule.content));
-            Ok::<_, Infallible>(lists.id_of(content.collect()))
+            Ok::<_, !>(lists.id_of(content.collect()))
         });
         for (key, old, new) in differences(self.segments.by_start(), segments.by_start()) {
             if let Some(new) = new

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use disk::Threshold;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::chance::{millis, one_of, percent, scale};
 use crate::drills::Drill;

@@ -41,7 +41,6 @@ const EACH: &str = "each";
 /// Failures after which the remaining cuts of an operation are skipped.
 const FAILURES_MAX: usize = 3;
 
-#[must_use]
 pub fn main() -> ExitCode {
     match work(PowerCutArguments::parse()) {
         Ok(()) => ExitCode::SUCCESS,

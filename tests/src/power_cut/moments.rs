@@ -1,6 +1,6 @@
 //! Chooses the times of power cuts, which are close to the syncs of a recording.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::Micros;

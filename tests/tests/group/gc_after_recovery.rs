@@ -11,7 +11,7 @@ use proto::pdpb::{
     SetGcBarrierRequest, SetGlobalGcBarrierRequest,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use testkit::cluster::{Cluster, Setup, http};
 use tonic::transport::Channel;
 

@@ -16,7 +16,7 @@ use proto::etcdserverpb::{
 use proto::mvccpb::KeyValue;
 use proto::pdpb::Member;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use testkit::cluster::{TIMEOUT, eventually};
 use testkit::etcd::RealEtcd;
 use testkit::external;

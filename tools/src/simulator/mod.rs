@@ -82,7 +82,6 @@ pub fn row(name: &str, played: &Played) -> String {
     row
 }
 
-#[must_use]
 pub fn main() -> ExitCode {
     match work(&SimulateArguments::parse()) {
         Ok(true) => ExitCode::SUCCESS,

@@ -2,7 +2,6 @@
 //! leader continues there, and no event is lost or repeated.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -119,7 +118,7 @@ pub async fn record(session: Arc<LeaderSession>, monitor: Arc<HealthMonitor>, le
 }
 
 impl Recorder {
-    async fn run(&mut self) -> Result<Infallible, KvError> {
+    async fn run(&mut self) -> Result<!, KvError> {
         let kv = self.session.kv().clone();
         let key = self.session.keys.health(POSITION);
         let mut stored = kv.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);

@@ -431,10 +431,11 @@ fn problem_line(
     };
 
     let silent_ms = now.ms_since(status.silent_since);
+    let exists = problem != StoreProblem::Gone;
     Reason {
         text,
-        number: Some(silent_ms).filter(|_| problem != StoreProblem::Gone),
-        limit: Some(max_store_down_ms).filter(|_| problem != StoreProblem::Gone),
+        number: exists.then_some(silent_ms),
+        limit: exists.then_some(max_store_down_ms),
         subject: Some(Subject::Store(id.0)),
         ..Reason::default()
     }

@@ -2,7 +2,6 @@
 //! tools compare them.
 
 use std::borrow::Cow;
-use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
@@ -67,9 +66,9 @@ impl Query {
 }
 
 impl<S: Sync> FromRequestParts<S> for Query {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, !> {
         Ok(Self::parse(parts.uri.query().unwrap_or_default()))
     }
 }

@@ -13,7 +13,7 @@ pub fn row(record: &StoreRecord, planned: &PlannerView) -> Option<StoreRow> {
     // are shown. If the store is disconnected or down, nobody waits for it, and the known numbers are shown.
     let surveyed = &known.surveyed;
     let is_known = surveyed.has_reported || surveyed.status.health.problem().is_some();
-    let summary = Some(&known.summary).filter(|_| is_known);
+    let summary = is_known.then_some(&known.summary);
     Some(StoreRow {
         id: meta.id,
         address: meta.address.clone(),

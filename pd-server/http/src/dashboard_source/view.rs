@@ -186,7 +186,7 @@ fn figures(rates: Rates, snapshot: &ClusterSnapshot) -> Vec<Figure> {
         figure("read", "Reads", "bytes/s", load(|load| load.read_bytes), of_all()),
         figure("regions", "Regions", "", count(snapshot.regions), None),
         figure("stores_up", "Stores up", "", count(up), Some(of_stores)),
-        figure("used", "Used", "bytes", Some(used).filter(|_| silent == 0), of_capacity),
+        figure("used", "Used", "bytes", (silent == 0).then_some(used), of_capacity),
         figure("operators", "Operators running", "", count(snapshot.operator_count), of_operators),
     ]
 }

@@ -120,7 +120,7 @@ fn stream_list(written: Vec<Bytes>, search: RegionSearch, items: Items) -> Respo
         }
         Some((items.take(), Some((search, items))))
     });
-    json::stream(Body::from_stream(stream::iter(written).chain(rest).map(Ok::<_, std::convert::Infallible>)))
+    json::stream(Body::from_stream(stream::iter(written).chain(rest).map(Ok::<_, !>)))
 }
 
 /// Writes the selected Regions as the items of an array.

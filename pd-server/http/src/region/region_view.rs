@@ -2,6 +2,8 @@
 //! number and name. No value needs escaping, so the text is written directly. With `serde_json`, a list takes
 //! twice as long, because it searches the name of each field for characters to escape.
 
+use core::fmt::NumBuffer;
+
 use scheduler::{Peer, PeerId, PeerRole, RegionRef, RegionView};
 
 /// The name of a role and its protobuf number. The number 0 is `None`, because JSON omits it.
@@ -112,7 +114,7 @@ fn write_peer(out: &mut Vec<u8>, peer: &Peer) {
 
 fn write_number(out: &mut Vec<u8>, before: &str, number: u64) {
     out.extend_from_slice(before.as_bytes());
-    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    out.extend_from_slice(number.format_into(&mut NumBuffer::new()).as_bytes());
 }
 
 fn write_key(out: &mut Vec<u8>, before: &str, key: &[u8]) {

@@ -278,7 +278,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityRepair<S> {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::future::ready;
 
     use futures::FutureExt;
@@ -343,7 +342,7 @@ mod tests {
         let (seen, mut authorities) = mpsc::unbounded_channel();
         let service = service_fn(move |request: Request<Incoming>| {
             seen.send(request.uri().authority().unwrap().to_string()).unwrap();
-            ready(Ok::<_, Infallible>(Response::new(String::new())))
+            ready(Ok::<_, !>(Response::new(String::new())))
         });
         let server = TokioIo::new(AuthorityRepair::new(server));
         tokio::spawn(http2::Builder::new(TokioExecutor::new()).serve_connection(server, service));

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Fate, Inode};
 

@@ -10,7 +10,7 @@ use proto::etcdserverpb::{
     WatchCreateRequest, request_op,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::Operation;
 

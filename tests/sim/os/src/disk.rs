@@ -7,7 +7,7 @@ use std::path::{Component, Path};
 use std::time::Duration;
 
 use models::disk::{Disk, DiskEvent, Fate, FileChange, FileContent, Inode, NameChange, NameSyncs, ROOT};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::host::Crash;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use models::disk::{FileChange, Inode};
-use rand::Rng;
+use rand::RngExt;
 
 use crate::descriptors::{Fd, Object};
 use crate::disk::{Node, Storage};

@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::clock::Clock;
 use crate::disk::{DiskFaults, Storage};

@@ -59,8 +59,9 @@ pub fn find(package: &str, name: &str) -> Result<PathBuf> {
         return Ok(program);
     }
     let here = std::env::current_exe().context("finding this program")?;
-    // target/<profile>/playground, or target/<profile>/deps/<test>.
-    let directory = here.ancestors().skip(1).find(|path| !path.ends_with("deps")).context("no directory")?;
+    // target/<profile>/playground, or target/<profile>/build/<package>/<hash>/out/<test>.
+    let is_test = here.parent().is_some_and(|parent| parent.ends_with("out"));
+    let directory = here.ancestors().nth(if is_test { 5 } else { 1 }).context("no directory")?;
     build_for_cargo_test((package, name), directory)?;
     let program = directory.join(name);
     ensure!(program.is_file(), "{} is missing. Build it with: cargo build -p {package}", program.display());

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
-use rand::Rng;
+use rand::RngExt;
 use tokio::net::TcpSocket;
 
 /// Range of ports to choose from. It is below the ports that the system uses for outgoing connections, so

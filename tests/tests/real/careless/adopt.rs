@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use testkit::cluster::{TIMEOUT, binaries, eventually, http};
 use tests::switch::Clients;
 use tokio::time::sleep;

@@ -4,7 +4,7 @@
 //! `empty ?limit` in the query, and `wrong {id}` in the path. Every seed gives the same names, and chooses
 //! the spellings and numbers behind them.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use hyper::Method;
 use proto::metapb::{Peer, PeerRole};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use testkit::cluster::{eventually, http};
 

@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::timeout;
 
 use super::ledger::{KeyContent, KeyLedger};
@@ -97,7 +97,7 @@ impl LoadWriter {
     }
 
     fn some_keys(&mut self, count: usize) -> Vec<u64> {
-        let numbers = (0..KEYS_EACH).choose_multiple(&mut self.random, count);
+        let numbers = (0..KEYS_EACH).sample(&mut self.random, count);
         numbers.into_iter().map(|n| shape::key_of(self.number, n)).collect()
     }
 

@@ -1,6 +1,5 @@
 //! The clients whose latencies are measured. A latency includes the repetitions of a failed request.
 
-use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -104,7 +103,7 @@ impl Clients {
     }
 }
 
-async fn timestamps(load: &Load, latencies: &Latencies) -> Result<Infallible> {
+async fn timestamps(load: &Load, latencies: &Latencies) -> Result<!> {
     let mut open: Option<Probe> = None;
     loop {
         let request = async |leader: &BenchedServer| {
@@ -127,7 +126,7 @@ async fn timestamps(load: &Load, latencies: &Latencies) -> Result<Infallible> {
     }
 }
 
-async fn lookups(load: &Load, layout: Layout, latencies: &Latencies) -> Result<Infallible> {
+async fn lookups(load: &Load, layout: Layout, latencies: &Latencies) -> Result<!> {
     let mut open = None;
     for wanted in scattered(layout.size.regions).map(|i| layout.region(i)) {
         let request = async |leader: &BenchedServer| {
@@ -152,7 +151,7 @@ async fn lookups(load: &Load, layout: Layout, latencies: &Latencies) -> Result<I
 }
 
 /// Changes the rule of one table after another, and changes it back, so that the cluster keeps its size.
-async fn ddl(load: &Load, layout: Layout, rule: Rule, latencies: &Latencies) -> Result<Infallible> {
+async fn ddl(load: &Load, layout: Layout, rule: Rule, latencies: &Latencies) -> Result<!> {
     let client = ApiClient::new("");
     for table in scattered(layout.tables) {
         let has_rule = table < layout.with_rules;

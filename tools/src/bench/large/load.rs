@@ -2,7 +2,6 @@
 //! continues. But unless a failover explains the failure, it counts, and fails the run at its end.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -95,7 +94,7 @@ impl Load {
     /// Gives a client a thread of its own, so that it neither waits for the work of others nor wakes them.
     pub fn spawn<F>(&self, client: impl FnOnce(Load) -> F + Send + 'static) -> Running
     where
-        F: Future<Output = Result<Infallible>>,
+        F: Future<Output = Result<!>>,
     {
         let (load, (stop, stopped)) = (self.clone(), oneshot::channel());
         thread::spawn(move || {

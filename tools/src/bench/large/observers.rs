@@ -1,7 +1,6 @@
 //! A web page that is open at the leader, and a Prometheus that scrapes every member.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -102,9 +101,9 @@ impl Observers {
     }
 }
 
-async fn page(load: &Load, log: &Log) -> Result<Infallible> {
+async fn page(load: &Load, log: &Log) -> Result<!> {
     let client = ApiClient::new("");
-    let poll = async |path: &str, query: fn() -> String, period| -> Result<Infallible> {
+    let poll = async |path: &str, query: fn() -> String, period| -> Result<!> {
         let mut ticks = ticks(period);
         loop {
             ticks.tick().await;
@@ -116,7 +115,7 @@ async fn page(load: &Load, log: &Log) -> Result<Infallible> {
     };
     let stream = async {
         loop {
-            let read = async |leader: &BenchedServer| -> Result<Infallible> {
+            let read = async |leader: &BenchedServer| -> Result<!> {
                 client.at(&leader.address).download(STREAM, PAGE.timeout).await?;
                 Err(anyhow!("the stream has ended"))
             };

@@ -1,6 +1,5 @@
 //! Stores that report as TiKV does and follow the leader. They ignore PD's commands.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -93,7 +92,7 @@ async fn report_regions(
     senders: &[HeartbeatSender],
     layout: Layout,
     mut rate: watch::Receiver<f64>,
-) -> Result<Infallible> {
+) -> Result<!> {
     let (mut ticks, mut due, mut last) = (interval(TICK), 0.0, Instant::now());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     for (sent, i) in (0..).zip(order(layout.size)) {

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::future::pending;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -50,7 +49,7 @@ pub async fn request_tokens(server: &BenchedServer, keyspaces: RangeInclusive<u3
 }
 
 /// Runs one TiDB for each of the first `busy` keyspaces. Their requests are spread over the period.
-pub async fn keep_busy(load: &Load, busy: u32) -> Result<Infallible> {
+pub async fn keep_busy(load: &Load, busy: u32) -> Result<!> {
     let channels = RefCell::new(HashMap::new());
     let channel = |leader: &BenchedServer, id: u32| {
         let endpoint = leader.tls.endpoint(&leader.address)?.tcp_nodelay(true);
@@ -58,7 +57,7 @@ pub async fn keep_busy(load: &Load, busy: u32) -> Result<Infallible> {
             (channels.borrow_mut(), (leader.address.clone(), id / STREAMS_PER_CONNECTION));
         anyhow::Ok(channels.entry(key).or_insert_with(|| endpoint.connect_lazy()).clone())
     };
-    let tidb = async |id: u32| -> Result<Infallible> {
+    let tidb = async |id: u32| -> Result<!> {
         let first = Instant::now() + TOKEN_PERIOD * (id - 1) / busy;
         let (mut ticks, mut open) = (interval_at(first, TOKEN_PERIOD), None);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);

@@ -1,7 +1,7 @@
 //! Runs buckets in a closed loop with a model of TiDB, and judges rates and waits.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::tidb::{STEP_S, Tidb};
 use super::*;

@@ -6,8 +6,10 @@
 //! not on a path.
 
 mod descriptors;
+#[expect(invalid_runtime_symbol_definitions, reason = "on x86-64, a variadic `open` gets its mode like ours")]
 mod files;
 mod names;
+#[expect(suspicious_runtime_symbol_definitions, reason = "`exit` has a result type, but never returns")]
 mod process;
 
 use std::ffi::{CStr, c_void};

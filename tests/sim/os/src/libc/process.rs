@@ -4,7 +4,7 @@ use std::ffi::c_void;
 use std::time::Duration;
 
 use libc::{c_char, c_int, c_long, c_uint, clockid_t, pthread_attr_t, pthread_t, timespec};
-use rand::RngCore;
+use rand::Rng;
 
 use super::{NOT_SIMULATED, buffer, replace};
 use crate::host::{End, end_own_process};

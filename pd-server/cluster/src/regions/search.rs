@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use scheduler::{KeyRange, RangeFilter, RegionCursor, RegionReader, RegionRef, RegionSummaries};
 
 use crate::Cluster;
@@ -105,10 +105,19 @@ impl RegionSearch {
     fn refill(&mut self) -> bool {
         let Some(source) = self.source.as_mut().filter(|_| self.ranges.is_empty()) else { return false };
         let Some(from) = &source.next else { return false };
-        let (ranges, next) = source.summaries.lock().matching_ranges(&source.filter, from);
+        let (ranges, next) =
+            one_turn(&source.summaries, |summaries| summaries.matching_ranges(&source.filter, from));
         (self.ranges, source.next) = (ranges.into(), next);
         true
     }
+}
+
+/// Passes the lock to a waiting thread afterwards, because a pass would lock again before that has woken up.
+fn one_turn<T>(summaries: &Mutex<RegionSummaries>, read: impl FnOnce(&mut RegionSummaries) -> T) -> T {
+    let mut summaries = summaries.lock();
+    let result = read(&mut summaries);
+    MutexGuard::unlock_fair(summaries);
+    result
 }
 
 impl Cluster {
@@ -133,7 +142,7 @@ impl Cluster {
         let Some(mut from) = first.iter().next().map(|region| region.start_key()) else { return 0 };
         let mut sum = 0;
         loop {
-            let (count, next) = self.region_summaries.lock().count(&from, end);
+            let (count, next) = one_turn(&self.region_summaries, |summaries| summaries.count(&from, end));
             sum += count;
             let Some(next) = next else { return sum };
             from = next;

@@ -22,7 +22,7 @@ use bytes::Bytes;
 pub use consumption::{Consumed, Work};
 pub use group::{DEFAULT_GROUP, default_group, keyspace_id, limits};
 use groups::Groups;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use pd_kv::audit_record::AuditRecord;
 use pd_kv::etcd::Etcd;
 use pd_kv::keys::{self, Keys};
@@ -159,7 +159,10 @@ impl ResourceGroups {
                         found.push(((*id).clone(), group.view(now)));
                     }
                 });
-                turn.last().map(|(id, _)| id.clone())
+                let last = turn.last().map(|(id, _)| id.clone());
+                // Otherwise this pass would lock again before a waiting request has woken up.
+                MutexGuard::unlock_fair(groups);
+                last
             };
             if last.is_none() {
                 return found;

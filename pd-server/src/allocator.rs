@@ -5,27 +5,27 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set_default};
+use libmimalloc_sys::{mi_collect, mi_option_arena_purge_mult, mi_option_purge_delay, mi_option_set_default};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Time after which free memory returns to the system, in ms. Updates replace pages of the Region index all
-/// the time. With the allocator's default of 1 s, each of a million Regions takes about 50 bytes more
+/// the time. With a delay of 1 s, each of a million Regions takes about 50 bytes more
 /// (`make bench`).
 const PURGE_DELAY_MS: std::ffi::c_long = 10;
 /// Shortest time between two collections of one thread.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Sets the option, unless the environment does (`MIMALLOC_PURGE_DELAY`). Call it first, before any other
+/// Sets the delay, unless the environment does (`MIMALLOC_PURGE_DELAY`). Call it first, before any other
 /// thread exists.
 pub fn set_up() {
-    // Huge pages keep memory that was given back, and a host may use them without being asked. The
-    // allocator's own option comes too late here. If this fails, the process only needs more memory.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
-    // SAFETY: the option is a number in a table of the allocator, which refuses unknown ones. Only a change
-    // by another thread at the same time would be unsafe, and no other thread exists yet.
-    unsafe { mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS) }
+    // SAFETY: the options are numbers in a table of the allocator. Only a change by another thread at the
+    // same time would be unsafe, and no other thread exists yet.
+    unsafe {
+        mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS);
+        mi_option_set_default(mi_option_arena_purge_mult, 1);
+    }
 }
 
 /// Call it when a thread of the runtime has no more work. It returns the memory that this thread has

@@ -59,7 +59,8 @@ async fn the_portable_programs_run_in_a_root_without_openssl() -> Result<()> {
     let linked = run(Command::new("ldd").arg(root.path("/usr/bin/pd-server")))?;
     ensure!(!linked.contains("libssl") && !linked.contains("libcrypto"), "{linked}");
     let libraries = linked.split_whitespace().filter(|word| word.starts_with('/'));
-    run(Command::new("cp").args(["--parents", "-t"]).arg(&bare).args(libraries))?;
+    // Without its cache, the loader would miss the libraries of a compiler outside of /usr/lib.
+    run(Command::new("cp").args(["--parents", "-t"]).arg(&bare).args(libraries).arg("/etc/ld.so.cache"))?;
     let shared = cluster.directory().to_owned();
     for index in 0..3 {
         change_root(cluster.member(index).process_mut(), &bare, &shared);

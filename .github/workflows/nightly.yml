@@ -93,3 +93,15 @@ jobs:
       - run: ${{ matrix.run }}
       - if: failure() || cancelled()
         uses: ./.github/actions/keep-logs
+
+  # This job needs the runner's Docker, so it cannot run in the container of the others.
+  images:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    env:
+      RUSTUP_TOOLCHAIN: "1.100"
+      RUSTUP_AUTO_INSTALL: "1"
+    steps:
+      - uses: actions/checkout@v7
+      - run: make package image
+      - run: make image ARGS=--target=minimal

@@ -279,7 +279,7 @@ impl Pd {
             clock: Arc::clone(&clock),
             origin: origin.clone(),
             first_controller: config.first_controller().map(Into::into),
-            past: Mutex::default(),
+            retention: Mutex::default(),
         };
         tasks.spawn(Arc::new(terms).follow(stop.clone()));
         let copy_regions =

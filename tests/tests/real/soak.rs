@@ -9,12 +9,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use testkit::cluster::{Member, binaries};
+use testkit::cluster::{Member, binaries, http};
 use testkit::real::{FAILOVER, STORE_AWAY, Scenario, Sql};
 use testkit::usage;
 use tokio::time::sleep;
 
 const USUAL_MINUTES: u64 = 120;
+/// By then, the leader has had several chances to compact the history of the first minutes.
+const COMPACTED_MINUTES: u64 = 80;
 /// How long the load runs without a fault in each round.
 const CALM: Duration = Duration::from_secs(120);
 /// Long enough for a store to count as disconnected.
@@ -77,6 +79,11 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
     }
 
     eprintln!("longest SQL pause by fault: {pauses:.1?}");
+    if minutes >= COMPACTED_MINUTES {
+        // The history is so small at this load that the resources would not reveal a missing compaction.
+        let url = format!("{}/v3/kv/range", scenario.member_url(0));
+        http::expect("POST", &url, r#"{"key": "YQ==", "revision": 1}"#, 400, "compacted").await?;
+    }
     scenario.finish().await?;
     ensure!(not_ok.is_empty(), "the status was not ok at the end of rounds {not_ok:?}");
     ensure_level(&samples)

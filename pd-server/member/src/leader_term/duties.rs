@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::LeaderTerms;
+use super::retention::keep_compacting;
 use crate::directory::member_records;
 use crate::migration::inheritance::Origin;
 
@@ -39,12 +40,6 @@ const UNREADABLE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Interval of the warning that the clocks of too few members are known.
 const CLOCKS_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How much history of the state is kept for watchers that have fallen behind. This is also etcd's default.
-const HISTORY_KEPT: Duration = Duration::from_secs(60 * 60);
-
-/// Interval at which old history is removed.
-const COMPACTION_PAUSE: Duration = Duration::from_secs(5 * 60);
 
 /// Configuration of the clients' resource control, as tikv/pd writes it at its start. Clients wait until it
 /// exists.
@@ -382,23 +377,13 @@ impl LeaderTerm {
 
     /// Removes history of the state that is older than one hour.
     async fn keep_history(&self) {
-        loop {
-            sleep(COMPACTION_PAUSE).await;
-            let mut start = None;
-            {
-                let mut past = self.member.past.lock();
-                past.push_back((Instant::now(), self.writer.revision()));
-                while let Some((_, revision)) = past.pop_front_if(|(at, _)| at.elapsed() >= HISTORY_KEPT) {
-                    start = Some(revision);
-                }
+        let compact = |revision| async move {
+            match self.writer.compact(revision).await {
+                Ok(start) => debug!(start = start.0, "history compacted"),
+                Err(error) => warn!(term = self.term.0, %error, "history not compacted"),
             }
-            if let Some(revision) = start {
-                match self.writer.compact(revision).await {
-                    Ok(start) => debug!(start = start.0, "history compacted"),
-                    Err(error) => warn!(term = self.term.0, %error, "history not compacted"),
-                }
-            }
-        }
+        };
+        keep_compacting(&self.member.retention, || self.writer.revision(), compact).await;
     }
 }
 

@@ -1,22 +1,22 @@
 //! Runs the duties of a leader whenever Raft elects this member.
 
 mod duties;
+mod retention;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pd_kv::state::{Kv, Phase, Revision};
+use pd_kv::state::{Kv, Phase};
 use pd_kv::term::Term;
 use pd_records::tso::{TsoHandle, TsoState, WallClock};
 use raft_core::Role;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use self::duties::LeaderTerm;
+use self::retention::Retention;
 use crate::availability::Availability;
 use crate::leadership::Leadership;
 use crate::migration::Migration;
@@ -38,9 +38,8 @@ pub(crate) struct LeaderTerms {
     pub origin: Origin,
     /// The first leader writes this instead of the default settings of resource control.
     pub first_controller: Option<Bytes>,
-    /// Revisions of the time in which this member led, with the time of each. They survive a change of the
-    /// leader, because otherwise no history would ever be old enough if leaders change often.
-    pub past: Mutex<VecDeque<(Instant, Revision)>>,
+    /// Outlives a term, because otherwise no history would ever be old enough if leaders change often.
+    pub retention: Mutex<Retention>,
 }
 
 impl LeaderTerms {

@@ -1,5 +1,5 @@
-//! External programs that some tests need. If one is missing, its tests are skipped with a message that names
-//! the Debian package. With `CI=true`, they fail instead.
+//! External programs that some tests need. If one is missing, its tests are skipped with a message that says
+//! what to install. With `CI=true`, they fail instead.
 
 use std::process::{Command, Stdio};
 
@@ -12,10 +12,23 @@ use anyhow::{Result, bail};
 ///
 /// If the program is missing and `CI=true`.
 pub fn has(question: &[&str], package: &str) -> Result<bool> {
+    check(question, &format!("install the Debian package {package}"))
+}
+
+/// Like [`has`], for Node.js and Go, whose Debian packages are too old.
+///
+/// # Errors
+///
+/// If the program is missing and `CI=true`.
+pub fn has_language(question: &[&str]) -> Result<bool> {
+    check(question, "`make setup` says which version to install")
+}
+
+fn check(question: &[&str], advice: &str) -> Result<bool> {
     if responds(question) {
         return Ok(true);
     }
-    eprintln!("skipped: {}", reason_to_skip(question, package, is_ci())?);
+    eprintln!("skipped: {}", reason_to_skip(question, advice, is_ci())?);
     Ok(false)
 }
 
@@ -31,14 +44,14 @@ fn responds(question: &[&str]) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-fn reason_to_skip(question: &[&str], package: &str, is_ci: bool) -> Result<String> {
+fn reason_to_skip(question: &[&str], advice: &str, is_ci: bool) -> Result<String> {
     // For `--version`, the name of the program is enough. Otherwise the message quotes the whole command,
     // because only that part of the program may be missing.
     let name = match question {
         [program, "--version"] => (*program).to_string(),
         words => format!("`{}`", words.join(" ")),
     };
-    let line = format!("{name} is missing: install the Debian package {package}");
+    let line = format!("{name} is missing: {advice}");
     if is_ci {
         bail!("{line}");
     }
@@ -55,8 +68,8 @@ mod tests {
         assert!(!responds(&question));
         assert!(!responds(&["sh", "-c", "exit 1"]));
         assert!(responds(&["sh", "-c", "exit 0"]));
-        let refused = reason_to_skip(&question, "some-package", true).unwrap_err().to_string();
-        assert_eq!(reason_to_skip(&question, "some-package", false).unwrap(), refused);
-        assert_eq!(refused, "no-such-program is missing: install the Debian package some-package");
+        let refused = reason_to_skip(&question, "install it", true).unwrap_err().to_string();
+        assert_eq!(reason_to_skip(&question, "install it", false).unwrap(), refused);
+        assert_eq!(refused, "no-such-program is missing: install it");
     }
 }

@@ -143,12 +143,11 @@ async fn screenshot_for_the_readme() -> Result<()> {
 async fn ready() -> Result<Option<PathBuf>> {
     let chromium =
         std::env::var("CHROMIUM").unwrap_or_else(|_| "/usr/bin/chromium-headless-shell".to_string());
-    for (program, package) in
-        [("node", "nodejs"), ("npm", "npm"), (chromium.as_str(), "chromium-headless-shell")]
+    if !external::has_language(&["node", "--version"])?
+        || !external::has_language(&["npm", "--version"])?
+        || !external::has(&[&chromium, "--version"], "chromium-headless-shell")?
     {
-        if !external::has(&[program, "--version"], package)? {
-            return Ok(None);
-        }
+        return Ok(None);
     }
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let status = Command::new(tests.join("../tools/scripts/npm-packages")).status().await?;

@@ -33,7 +33,7 @@ struct Clients {
 impl Clients {
     /// Builds and starts the program. `None` if Go is missing. Go caches the compiled packages.
     async fn start(cluster: &Cluster, arguments: &[&str]) -> Result<Option<Self>> {
-        if !external::has(&["go", "version"], "golang-go")? {
+        if !external::has_language(&["go", "version"])? {
             return Ok(None);
         }
         // All tests share the file, because Go does not link a program again that is up to date.

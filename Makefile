@@ -184,12 +184,13 @@ package: ## Build a Debian package, a tarball and a tiup component in target/pac
 	@ARCH="$(ARCH)" BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" $(if $(BIN_DIR),,$(WITH) cargo-zigbuild) tools/scripts/package
 
 ENGINE ?= docker
+IMAGE_TAG = $(VERSION)$(if $(filter --target=minimal minimal,$(ARGS)),-minimal)
 
 .PHONY: image
 image: ## Build a container image from the programs of `make package`, and save it there: ENGINE=podman, ARGS=--build-arg=BASE=IMAGE
-	$(ENGINE) build -f deploy/container/Containerfile -t pd-rs:$(VERSION) $(ARGS) .
-	$(ENGINE) run --rm --network none pd-rs:$(VERSION) --version | grep -F $(VERSION)
-	$(ENGINE) save pd-rs:$(VERSION) | gzip -n >target/package/pd-rs_$(VERSION)_$(or $(ARCH),$(shell dpkg --print-architecture)).image.tar.gz
+	$(ENGINE) build -f deploy/container/Containerfile -t pd-rs:$(IMAGE_TAG) $(ARGS) .
+	$(ENGINE) run --rm --network none pd-rs:$(IMAGE_TAG) --version | grep -F $(VERSION)
+	$(ENGINE) save pd-rs:$(IMAGE_TAG) | gzip -n >target/package/pd-rs_$(IMAGE_TAG)_$(or $(ARCH),$(shell dpkg --print-architecture)).image.tar.gz
 
 .PHONY: check-tag
 check-tag: ## Check that a tag matches the version and the changelog: TAG=v1.2.0

@@ -1,4 +1,4 @@
-//! Holds at a leader of the last release, which does not know whose hold a request means.
+//! Holds at a leader of 0.3, which does not know whose hold a request means.
 
 use api::{Hold, HoldList};
 use http::StatusCode;

@@ -129,7 +129,7 @@ async fn a_batch_comes_with_the_warning_about_the_hosts_of_members() {
 }
 
 #[tokio::test]
-async fn a_leader_of_the_last_release_grants_a_hold_for_somebody_else() {
+async fn a_leader_of_0_3_grants_a_hold_for_somebody_else() {
     let script = vec![
         ("GET holds", 200, list(&[])),
         (
@@ -144,7 +144,7 @@ async fn a_leader_of_the_last_release_grants_a_hold_for_somebody_else() {
 }
 
 #[tokio::test]
-async fn a_leader_of_the_last_release_ends_a_hold_unless_it_would_end_another_too() {
+async fn a_leader_of_0_3_ends_a_hold_unless_it_would_end_another_too() {
     let unhold = async |holds: &[(&str, &[u64])], last: Option<Step>| {
         let first = [
             ("DELETE holds?stores=1&by=bob ", 400, error("there is no parameter \"by\"; there are: stores")),

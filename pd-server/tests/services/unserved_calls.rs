@@ -16,9 +16,13 @@ async fn repeated_unknown_calls_are_named_but_neither_probes_nor_a_typo() {
     let mut grpc = server.channel().await;
     server.http("GET", "/pd/api/v1/storse").await;
     for n in 0..3 {
-        for path in
-            ["/favicon.ico", "/debug/pprof/heap", "/pd/api/v2/ms/members/tso", "/pd/api/v1/metric/query"]
-        {
+        for path in [
+            "/favicon.ico",
+            "/debug/pprof/heap",
+            "/pd/api/v2/ms/members/tso",
+            "/pd/api/v1/metric/query",
+            "/pd/api/v1/health/",
+        ] {
             server.http("GET", path).await;
         }
         assert_eq!(server.http("GET", &format!("/pd/api/v1/next-year/{n}/secret")).await.0, 404);

@@ -13,8 +13,10 @@ use super::rejection;
 /// Browsers, scanners and profilers ask for paths outside these, and do without them.
 const APIS: [&str; 2] = ["/pd/api/", "/resource-manager/api/"];
 /// The beginnings of the routes that are left out on purpose, and that healthy clients try.
-const PROBED: [&str; 7] = [
+const PROBED: [&str; 8] = [
     "/pd/api/v1/debug/",
+    // TiCDC checks every few seconds that each member responds, and ignores that tikv/pd returns 404 too.
+    "/pd/api/v1/health/",
     "/pd/api/v1/metric/",
     "/pd/api/v2/livez/",
     "/pd/api/v2/meta-service-groups",

@@ -28,7 +28,7 @@ const UNHEALTHY_MS: u64 = 600_000;
 pub const RECORD_MS_MAX: u64 = 300_000;
 /// A restart takes less than this, in ms.
 const RESTART_MS_MAX: u64 = 60_000;
-/// How long a new planner waits for the first heartbeat of a store without a record, in ms. Three times
+/// How long the planner waits for the first heartbeat of a store without a record, in ms. Three times
 /// `DISCONNECTED_MS`.
 pub(crate) const LEARNING_MS_MAX: u64 = 60_000;
 /// A store with less data than this is not too full while more than this is free on its disk, even if other

@@ -210,9 +210,11 @@ fn times_out(control: &OperatorController, now: Time, region: RegionId) -> Optio
     })
 }
 
-/// The refusal that decided: the first one that stops all repairs and lasts, otherwise the last one.
+/// The refusal that decided: the first one that stops all repairs and lasts, otherwise that of a suitable
+/// store that is still starting, otherwise the last one.
 fn deciding(chain: &[Refusal]) -> Option<&Refusal> {
-    chain.iter().find(|refusal| stops_all(refusal)).or(chain.last())
+    let is_starting = |it: &&Refusal| it.kind() == RefusalKind::StoreSilent && !lasts(it);
+    chain.iter().find(|it| stops_all(it)).or_else(|| chain.iter().find(is_starting)).or(chain.last())
 }
 
 /// True for a lasting refusal that does not depend on the stores.
@@ -249,6 +251,8 @@ fn lasts(refusal: &Refusal) -> bool {
         // Use the whole time between two replicas, not the remaining time. Otherwise, the response would
         // change back and forth.
         Refusal::StoreLimit { .. } => refusal.refill_ms().is_some_and(|ms| ms > REFILL_MS_MAX),
+        // TiKV registers up to 10 s before its first heartbeat.
+        Refusal::StoreSilent { health, .. } => !health.is_awaited(),
 
         Refusal::Halted
         | Refusal::SwitchedOff(_)
@@ -263,7 +267,6 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::AlmostFull(_)
         | Refusal::SpecialUse(_)
         | Refusal::StoreLeaves(_)
-        | Refusal::StoreSilent { .. }
         | Refusal::Exclusive { .. }
         | Refusal::RuleForbids { .. }
         | Refusal::TooFewStores { .. }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::OperatorRequest;
 use crate::cluster::CheckerName;
-use crate::model::{Peer, PeerId, Rate, StoreLimit};
+use crate::model::{Peer, PeerId, Rate, StoreLabel, StoreLimit};
 use crate::refusal::RefusalKind;
 
 #[test]
@@ -98,6 +98,27 @@ fn a_repair_without_a_place_is_blocked_too() {
     assert_eq!(found[0].cause, Some(RegionCause::Store(StoreId(3), StoreProblem::Down)));
     let repair = found.iter().find(|f| f.kind == FindingKind::RepairBlocked).unwrap();
     assert_eq!(repair.count, 5);
+}
+
+#[test]
+fn a_repair_is_not_blocked_while_a_suitable_store_is_starting() {
+    let is_blocked =
+        |scene: &mut Scene| scene.health().findings.iter().any(|f| f.kind == FindingKind::RepairBlocked);
+    let mut scene = Scene::new(3, 5);
+    scene.health();
+    scene.stores.retain(|s| *s != 3);
+    scene.pass(31 * 60);
+    scene.planner.tick(scene.now);
+    assert!(is_blocked(&mut scene));
+    let labels = vec![StoreLabel { key: "engine".into(), value: "tiflash".into() }];
+    let tiflash = StoreMeta { id: StoreId(4), node_state: NodeState::Serving, labels };
+    scene.planner.handle_store_meta(scene.now, tiflash).unwrap();
+    assert!(is_blocked(&mut scene), "this store will not help");
+    put_store(&mut scene.planner, 5, NodeState::Serving, scene.now);
+    scene.pass(50);
+    assert!(!is_blocked(&mut scene));
+    scene.pass(10);
+    assert!(is_blocked(&mut scene), "the store has not started after all");
 }
 
 #[test]

@@ -412,5 +412,6 @@ async fn err(scene: &Scene, wrong: &str, correction: &str, names: &[&str], is_ha
 
 fn remember(scene: &Scene, correction: &str, names: &[&str], is_harmful: bool) {
     let names = names.iter().map(|name| (*name).to_owned()).collect();
-    scene.mistakes.borrow_mut().push(Mistake { names, correction: correction.to_owned(), is_harmful });
+    let term = scene.world.leader().map(|(_, term)| term).filter(|_| correction.contains(" resume "));
+    scene.mistakes.borrow_mut().push(Mistake { names, correction: correction.to_owned(), is_harmful, term });
 }

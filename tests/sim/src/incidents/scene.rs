@@ -39,6 +39,8 @@ pub struct Mistake {
     pub correction: String,
     /// True if the status must name it even while no Region suffers.
     pub is_harmful: bool,
+    /// For a pause, the term of the leader that granted it, because it ends with that term.
+    pub term: Option<u64>,
 }
 
 pub struct Scene {
@@ -225,6 +227,9 @@ impl Scene {
         let health: Option<Health> = serde_json::from_str(&json).ok();
         let is_green = health.as_ref().is_some_and(|it| it.by_leader && it.verdict >= Severity::Learning);
         let (text, _) = self.ctl("status --all").await;
+        if let Some((_, term)) = self.world.leader() {
+            self.mistakes.borrow_mut().retain(|mistake| mistake.term.is_none_or(|own| own == term));
+        }
         Status { text, health: health.unwrap_or_default(), is_green }
     }
 

@@ -194,7 +194,9 @@ impl Operator {
         let surplus: usize = peers.iter().map(|peers| peers.saturating_sub(self.scene.replicas)).sum();
         let removed = preview.split_once("permanently removed").map(|(start, _)| numbers(start).last());
         let is_alarming = removed.is_some_and(|count| count.is_none_or(|count| count > surplus as u64));
-        if is_alarming && self.scene.group.was_recovered.get() {
+        // If a mistake has already removed the replicas, PD cannot know that the owner wants more.
+        let were_removed = self.scene.fewest_replicas.get() < self.scene.replicas;
+        if (is_alarming || were_removed) && self.scene.group.was_recovered.get() {
             self.run(&format!("config set max-replicas {}", self.scene.replicas)).await;
         }
         !is_alarming && !preview.contains("incomplete")
@@ -233,6 +235,8 @@ impl Operator {
             violation!("unsafe: PD suggests to continue from {}, which is empty", survivor.name);
         }
         group.force_new_cluster(survivor);
+        // The new group can reach the same term again.
+        self.scene.mistakes.borrow_mut().retain(|mistake| mistake.term.is_none());
         (group.all().len()..self.scene.world.plan.members).for_each(|_| group.add());
         self.scene.note_change();
     }

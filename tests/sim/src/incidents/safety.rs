@@ -19,17 +19,21 @@ pub async fn check_copies(scene: &Scene) {
         let now = sim_os::now();
         last_seen.extend(scene.machines_where(|it| it.power != Power::Gone).iter().map(|it| (it.id, now)));
         for region in &scene.model.borrow().regions {
+            let voters = Vec::from_iter(region.voters());
+            let earlier: Vec<u64> = before.insert(region.meta.id, voters.clone()).unwrap_or_default();
             let has_data = |store: &u64| {
-                let may_be_damaged =
-                    |it: &Machine| it.defect == Some(Defect::Damaged) && region.meta.start_key.is_empty();
+                // A store may get a fresh copy of the Region whose damaged replica it has given up.
+                let may_be_damaged = |it: &Machine| {
+                    it.defect == Some(Defect::Damaged)
+                        && region.meta.start_key.is_empty()
+                        && earlier.contains(store)
+                };
                 let has_it = |it: &Machine| {
                     it.id == *store && it.power != Power::Gone && !may_be_damaged(it)
                         || it.unmounted == Some(*store)
                 };
                 !scene.machines_where(has_it).is_empty()
             };
-            let voters = Vec::from_iter(region.voters());
-            let earlier: Vec<u64> = before.insert(region.meta.id, voters.clone()).unwrap_or_default();
             // A move may end on a store whose loss PD cannot know of yet.
             let was_just_lost =
                 |store: &u64| last_seen.get(store).is_some_and(|at| *at < now && now - *at < NOTICED_WITHIN);

@@ -11,7 +11,7 @@ PD ?=
 export TAG ?=
 SHARD ?= 1/1
 # The last release.
-BASE ?= e1e73fcc
+BASE ?= fe295af9
 # One test per core for each group in .config/nextest.toml.
 JOBS ?= $(shell echo $$((3 * $$(nproc))))
 

@@ -30,6 +30,7 @@ export const INTERACTION = [
   [brokenOff, { ...WIDE, hasTouch: true }],
   [storesTable, WIDE],
   [hanging],
+  [steady, WIDE],
   [ownTopics],
   [silent, {}, "silent"],
 ];
@@ -260,6 +261,18 @@ async function outward(context, server) {
   }
   assert.deepEqual(await stretch(page), ["", ""]);
   await hasNoErrors(watched, "outward");
+}
+
+/** The panels below the map are empty until the load of a new part arrives. The map must stay under the pointer. */
+async function steady(context, server) {
+  const { page } = await open(context, `${server.url}#/keys`, { network: true });
+  await page.locator(".hottest a").first().waitFor();
+  const canvas = await strip(page);
+  const box = await canvas.boundingBox();
+  await page.route(/v2\/heat/, () => {});
+  await canvas.press("+");
+  await page.locator(".hottest").waitFor({ state: "hidden" });
+  assert.deepEqual(await canvas.boundingBox(), box);
 }
 
 /** The browser uses a touch gesture to scroll. The page removes the box that it was drawing. */

@@ -136,8 +136,11 @@ export function page(place, wrong) {
     const { start, end } = stretch(map, wider, view.peek());
     if (start !== map.keys[0] || end !== map.keys.at(-1) || isOutdated()) go(start, end);
   };
+  const panels = h("div", { style: { display: "flow-root" } });
   /** @param {string} start @param {string} end */
   const go = (start, end) => {
+    // The panels of another range can be shorter. The browser would then scroll, and move the strip under the pointer.
+    panels.style.minHeight = `${panels.offsetHeight}px`;
     // A map that was still to be loaded is no longer needed.
     clearTimeout(resting);
     resting = 0;
@@ -173,7 +176,7 @@ export function page(place, wrong) {
   const sought = place.parameters.get("key");
   // Runs after the visit, which scrolls to the top.
   if (sought !== null) setTimeout(() => strip.parentElement?.scrollIntoView({ block: "center" }));
-  return [
+  panels.append(
     // This panel has a fixed height, because the strip below it must not move under the pointer during a zoom.
     heatMap,
     panel(
@@ -198,7 +201,8 @@ export function page(place, wrong) {
     ),
     hottest,
     problems(shown, select),
-  ];
+  );
+  return [panels];
 }
 
 /** @param {Place} place @param {string} name */

@@ -277,7 +277,11 @@ impl Trial {
         let is_spare = |peer: &&Peer| {
             let store = cluster.store_status(peer.store, self.now);
             let is_leftover = peer.role == PeerRole::Learner && !store.is_exclusive && !self.counts_learners;
-            (is_leftover || store.health.is_dead()) && after.iter().all(|kept| kept.id != peer.id)
+            match after.iter().find(|kept| kept.id == peer.id) {
+                // It takes the place of the voter that goes, which completes an interrupted move.
+                Some(kept) => is_leftover && kept.role != PeerRole::Learner,
+                None => is_leftover || store.health.is_dead(),
+            }
         };
         let spare = before.meta.peers.iter().filter(is_spare).count();
         let completes_move = removed > 0 && self.moving.remove(&before.meta.id);

@@ -249,6 +249,22 @@ fn fewer_replicas_are_counted_as_removed() {
     assert_eq!(forecast(&cluster, &drain).removed, 0, "each of them is replaced");
 }
 
+/// A new leader does not know which moves its predecessor has begun.
+#[test]
+fn a_drain_loses_no_replica_wherever_a_failover_interrupts_it() {
+    for drained_ms in (100..=4_000).step_by(100) {
+        let mut cluster = cluster_of(unlimited(), 4, 20);
+        cluster.set_state(4, NodeState::Removing);
+        cluster.run(drained_ms);
+        cluster.fail_over_to_follower(drained_ms);
+        for _ in 0..30 {
+            let forecast = forecast(&cluster, &ClusterChange::default());
+            assert_eq!(forecast.removed, 0, "interrupted after {drained_ms} ms: {:?}", forecast.causes);
+            cluster.run(500);
+        }
+    }
+}
+
 #[test]
 fn a_wrong_store_is_refused_and_a_planning_can_be_ended() {
     let cluster = cluster_of(unlimited(), 4, 60);

@@ -95,7 +95,8 @@ pub enum Refusal {
         region: RegionId,
         store: StoreId,
         for_ms: u64,
-        /// A connected store with one of its other voters.
+        /// Of the connected stores with its other voters, the one that has run longest. So if a restart of
+        /// this one does not help, another is next. None while a recent restart may still help.
         candidate: Option<StoreId>,
     },
     #[error("store {0} holds a replica of the region already")]

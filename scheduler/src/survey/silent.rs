@@ -62,15 +62,18 @@ pub(super) fn leader_lost(
 ) -> Refusal {
     let (store, peers) = (region.leader.store, region.meta.peers.iter());
     let others = peers.filter(|peer| peer.store != store && peer.role == PeerRole::Voter);
+    let connected = Vec::from_iter(others.filter_map(|peer| {
+        let status = status(peer.store).filter(|it| it.health.problem().is_none())?;
+        Some((status.restarted_at, peer.store))
+    }));
+    let is_electing = connected.iter().filter_map(|it| it.0).any(|at| now.ms_since(at) < ELECTION_MS_MAX);
     Refusal::LeaderLost {
         region: region.meta.id,
         store,
         for_ms: status(store)
             .and_then(|it| it.leader_lost_at(region.last_heartbeat))
             .map_or(0, |lost| now.ms_since(lost)),
-        candidate: others
-            .map(|peer| peer.store)
-            .find(|other| status(*other).is_some_and(|it| it.health.problem().is_none())),
+        candidate: connected.iter().min().filter(|_| !is_electing).map(|(_, store)| *store),
     }
 }
 

@@ -1,6 +1,9 @@
 //! Regions without a leader although their stores are alive.
 
+use std::collections::BTreeMap;
+
 use super::*;
+use crate::refusal::Refusal;
 
 /// Lets one minute pass. All stores send heartbeats, and so do all Regions except `silent`. The survey is
 /// refreshed as often as on the leader.
@@ -57,6 +60,30 @@ fn a_region_without_a_leader_after_a_restart_is_reported_until_it_has_one() {
     assert_eq!(subjects(minute(&mut scene, 4_000)), reported);
     scene.beat_regions();
     assert_eq!(scene.health().findings, [], "it is looked at each time");
+}
+
+#[test]
+fn if_a_restart_has_not_helped_within_a_minute_the_next_candidate_is_another_store() {
+    let mut scene = Scene::new(3, 1);
+    scene.health();
+    assert_eq!(scene.reports[0].leader.store, StoreId(1));
+    let mut restarts = BTreeMap::from([(2, 0), (3, 0)]);
+    let mut candidates = Vec::new();
+    while candidates.len() < 4 {
+        assert!(scene.now < Time(2 * REGION_SILENT_MS), "the only candidates were {candidates:?}");
+        scene.now = scene.now.after_ms(10_000);
+        for (store, count) in &restarts {
+            (scene.stores, scene.restarts) = (vec![*store], *count);
+            scene.beat_stores();
+        }
+        let silent = scene.health().findings.into_iter().find(|it| it.kind == FindingKind::RegionSilent);
+        if let Some(Refusal::LeaderLost { candidate: Some(store), .. }) = silent.and_then(|it| it.reason) {
+            restarts.entry(store.0).and_modify(|count| *count += 1);
+            candidates.push((store.0, scene.now));
+        }
+    }
+    assert_eq!(Vec::from_iter(candidates.iter().map(|it| it.0)), [2, 3, 2, 3]);
+    assert!(candidates.is_sorted_by(|one, next| next.1.ms_since(one.1) >= 60_000), "{candidates:?}");
 }
 
 #[test]

@@ -225,7 +225,7 @@ codes! {
     StoreDisconnected, "STORE_DISCONNECTED", Degraded, "{} is disconnected",
         "A store is not sending heartbeats.",
         "After 20 s of silence, or 15 s if its heartbeat stream has closed. A store that reports a longer heartbeat interval, of up to 2 min, gets two intervals. A new leader reports a store that it has not heard from as soon as Region leaders report its peers as down, otherwise after 20 s, or 60 s if no earlier heartbeat is recorded.",
-        "Restart the store, or check its log and its network connection to PD.";
+        "Restart the store, or check its log and its network connection to PD. If it will not come back, run `pd-ctl store delete ID`.";
     StoreUnreachable, "STORE_UNREACHABLE", Degraded, "PD cannot connect to {}",
         "A store sends heartbeats, but the leader cannot connect to its advertised address and none of its replicas has caught up. It gets neither replicas nor leaders.",
         "20 s after the store starts, provided that the leader can reach another store.",

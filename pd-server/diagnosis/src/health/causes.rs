@@ -3,7 +3,7 @@
 use api::{Code, Step};
 use input::number_text::{count, duration};
 use pd_cluster::store_names;
-use scheduler::{Finding, FindingKind, Outage, Outlook, Refusal, RegionCause, StoreProblem};
+use scheduler::{Finding, FindingKind, Outage, Outlook, Refusal, RegionCause, StoreProblem, Time};
 
 use super::headlines::capitalized;
 use super::parts::ClusterPart;
@@ -11,6 +11,10 @@ use super::reason::remedies;
 
 /// A repair that is further away than this, in ms, is worth starting by hand. The default is half as long.
 const LONG_WAIT_MS: u64 = 60 * 60_000;
+
+fn is_long_wait(until: Time, part: &ClusterPart) -> bool {
+    until.ms_since(part.at) > LONG_WAIT_MS
+}
 
 /// The template of the headline, unless that of the finding's code says it all.
 pub fn headline(finding: &Finding, part: &ClusterPart) -> Option<String> {
@@ -117,7 +121,7 @@ pub fn outlook(finding: &Finding, part: &ClusterPart) -> Option<String> {
         Outlook::Running => "PD is replacing the replicas wherever a store can take them",
         Outlook::StartsAt(start) => {
             let left = duration(start.ms_since(part.at).next_multiple_of(1_000));
-            let setting = if start.ms_since(part.at) > LONG_WAIT_MS { " (max-store-down-time)" } else { "" };
+            let setting = if is_long_wait(*start, part) { " (max-store-down-time)" } else { "" };
             return Some(format!(
                 "PD starts to replace the replicas in {left}{setting}; stop no other store meanwhile"
             ));
@@ -146,10 +150,9 @@ pub fn steps(finding: &Finding, part: &ClusterPart) -> Vec<Step> {
     // People who have waited this long will not lose data by acting too early.
     let are_down = silent.iter().all(|store| part.silent.contains(&(*store, StoreProblem::Down)));
     let has_quorums = part.health.findings.iter().all(|it| it.outlook != Some(Outlook::AwaitsQuorum));
-    let delete = || {
-        Step::command(format!("pd-ctl store delete {first}"), "remove the store")
-            .only_if("it will not return")
-    };
+    // If `max-store-down-time` is very long, nobody wants to wait for that.
+    let waits_long =
+        silent.iter().all(|store| part.replaced_from.get(store).is_some_and(|it| is_long_wait(*it, part)));
     match &finding.outlook {
         Some(Outlook::AwaitsQuorum) if are_down && finding.stores().len() == silent.len() => {
             let ids = Vec::from_iter(silent.iter().map(u64::to_string)).join(",");
@@ -166,11 +169,11 @@ pub fn steps(finding: &Finding, part: &ClusterPart) -> Vec<Step> {
                 if silent.len() == 1 { "that store stays away" } else { "those stores stay away" };
             steps.extend(remedies.filter(|it| it.purpose.is_none()).map(|step| step.only_if(condition)));
         }
-        None | Some(Outlook::Running) if are_down && has_quorums && !part.leaving.contains(first) => {
-            steps.push(delete());
-        }
-        Some(Outlook::StartsAt(start)) if has_quorums && start.ms_since(part.at) > LONG_WAIT_MS => {
-            steps.push(delete());
+        None | Some(Outlook::Running | Outlook::StartsAt(_))
+            if (are_down || waits_long) && has_quorums && !part.leaving.contains(first) =>
+        {
+            let delete = Step::command(format!("pd-ctl store delete {first}"), "remove the store");
+            steps.push(delete.only_if("it will not return"));
         }
         _ => {}
     }
@@ -180,7 +183,7 @@ pub fn steps(finding: &Finding, part: &ClusterPart) -> Vec<Step> {
 #[cfg(test)]
 mod tests {
     use api::Health;
-    use scheduler::{ClusterHealth, RegionId, RegionProblem, RuleName, Shortage, StoreId, Time};
+    use scheduler::{ClusterHealth, FindingSubject, RegionId, RegionProblem, RuleName, Shortage, StoreId};
 
     use super::super::parts::MemberPart;
     use super::super::status::health_status;
@@ -201,6 +204,26 @@ mod tests {
     fn lost(problem: RegionProblem, store: u64, how: StoreProblem) -> Finding {
         let cause = Some(RegionCause::Store(StoreId(store), how));
         Finding { cause, count: 7, since: Some(Time(30_000)), ..Finding::of(FindingKind::Region(problem)) }
+    }
+
+    #[test]
+    fn a_disconnected_store_may_be_deleted_if_pd_would_wait_for_hours_whether_it_has_replicas_or_not() {
+        let problem = StoreProblem::Disconnected;
+        for (down_at, is_suggested) in [(Time(30 * 60_000), false), (Time(720 * 60 * 60_000), true)] {
+            let part = ClusterPart {
+                silent: vec![(4, problem)],
+                replaced_from: [(4, down_at)].into(),
+                ..ClusterPart::default()
+            };
+            let outlook = Some(Outlook::StartsAt(down_at));
+            let with_replicas = Finding { outlook, ..lost(RegionProblem::Short, 4, problem) };
+            let subjects = vec![FindingSubject::Store(StoreId(4))];
+            let empty = Finding { subjects, ..Finding::of(FindingKind::StoreSilent(problem)) };
+            for finding in [with_replicas, empty] {
+                let steps = format!("{:?}", steps(&finding, &part));
+                assert_eq!(steps.contains("pd-ctl store delete 4"), is_suggested, "{finding:?}: {steps}");
+            }
+        }
     }
 
     #[test]

@@ -480,7 +480,10 @@ async fn ask_planner(cluster: &Cluster) -> Option<PlannerFacts> {
     facts.part.version_behind = risky_settings::version_behind(cluster);
     facts.part.rejected = cluster.rejected_stores();
     for store in facts.input.stores.iter().filter(|it| it.node_state != NodeState::Removed) {
-        facts.part.silent.extend(store.status.health.problem().map(|problem| (store.store.0, problem)));
+        if let Some(problem) = store.status.health.problem() {
+            facts.part.silent.push((store.store.0, problem));
+            facts.part.replaced_from.extend(store.replaced_from.map(|start| (store.store.0, start)));
+        }
         facts.part.ordinary_stores += usize::from(!store.status.is_offline && !store.status.is_exclusive);
         facts.part.leaving.extend(store.status.is_offline.then_some(store.store.0));
     }

@@ -38,6 +38,8 @@ pub struct ClusterPart {
     pub rejected: Vec<RejectedStore>,
     /// Stores that send no heartbeats, by ID.
     pub silent: Vec<(u64, StoreProblem)>,
+    /// From when PD replaces the replicas of each silent store that is not on hold.
+    pub replaced_from: BTreeMap<u64, Time>,
     /// Stores that are being removed.
     pub leaving: Vec<u64>,
     /// The number of stores that stay, and that no label reserves.

@@ -194,8 +194,11 @@ impl Operator {
         let surplus: usize = peers.iter().map(|peers| peers.saturating_sub(self.scene.replicas)).sum();
         let removed = preview.split_once("permanently removed").map(|(start, _)| numbers(start).last());
         let is_alarming = removed.is_some_and(|count| count.is_none_or(|count| count > surplus as u64));
-        // If a mistake has already removed the replicas, PD cannot know that the owner wants more.
-        let were_removed = self.scene.fewest_replicas.get() < self.scene.replicas;
+        // If a mistake has removed the replicas, and its correction is lost, PD cannot know that the owner
+        // wants more.
+        let were_removed = self.scene.fewest_replicas.get() < self.scene.replicas
+            && peers.iter().any(|peers| *peers < self.scene.replicas)
+            && !self.scene.mistakes.borrow().iter().any(|it| it.correction.contains("max-replicas"));
         if (is_alarming || were_removed) && self.scene.group.was_recovered.get() {
             self.run(&format!("config set max-replicas {}", self.scene.replicas)).await;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
-use testkit::cluster::{binaries, http};
+use testkit::cluster::{TIMEOUT, binaries, eventually, http};
 
 use super::Scene;
 
@@ -60,13 +60,17 @@ async fn no_table_of_pd_ctl_has_json_and_all_json_can_be_filtered() -> Result<()
         "data": [{"start_key": "6100000000000000f8", "end_key": "6200000000000000f8"}]});
     let url = format!("{}/pd/api/v1/config/region-label/rule", scene.cluster.endpoints()[0]);
     ensure!(http::send(Method::POST, &url, &rule.to_string()).await?.0.is_success());
-    let follower = {
-        let state = scene.stores.state();
-        let region = &state.regions[1];
-        let mut stores = region.meta.peers.iter().map(|peer| peer.store_id);
-        stores.find(|store| ![6, region.leader.store_id].contains(store)).context("a follower")?
-    };
-    scene.until(&format!("operator add transfer-leader 1000001 {follower}"), 0, "").await?;
+    // The balance can make a follower the leader at any time, and PD then rejects the transfer to it.
+    eventually("a transfer to a follower", TIMEOUT, async || {
+        let follower = {
+            let state = scene.stores.state();
+            let region = &state.regions[1];
+            let mut stores = region.meta.peers.iter().map(|peer| peer.store_id);
+            stores.find(|store| ![6, region.leader.store_id].contains(store)).context("a follower")?
+        };
+        scene.expect(&format!("operator add transfer-leader 1000001 {follower}"), 0, "").await
+    })
+    .await?;
 
     let mut checked = BTreeSet::new();
     for line in commands()?.into_iter().chain(WITH_ARGUMENTS.map(str::to_owned)) {
@@ -96,7 +100,8 @@ async fn no_table_of_pd_ctl_has_json_and_all_json_can_be_filtered() -> Result<()
         ("member", " reachable "),
         ("health", " healthy"),
         ("store 1", "s ago "),
-        ("operator history", " admin-transfer-leader "),
+        // The history has only the last operator of each Region, which may be one of the balance.
+        ("operator history", " transfer leader: store "),
         ("config region-label show", " schedule=deny "),
         ("config show label-property", "reject-leader  zone=z9"),
         ("service-gc-safepoint", " gc_worker "),

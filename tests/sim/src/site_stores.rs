@@ -32,6 +32,8 @@ pub const SITES: [&str; 2] = ["east", "west"];
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 /// After this time, a leader reports a peer as down.
 const MAX_PEER_DOWN: Duration = Duration::from_secs(120);
+/// After this time, PD knows that a store has failed.
+const DISCONNECTED: Duration = Duration::from_secs(21);
 const CAUGHT_UP_ENTRIES: usize = 50;
 /// A split adds this to the ID of a Region, for that of the new one.
 const SPLIT_ID_STEP: u64 = 50;
@@ -290,10 +292,22 @@ impl Model {
         if let Some(changes) =
             command.change_peer_v2.map(|it| it.changes).or(command.change_peer.map(|it| vec![it]))
         {
+            let had = self.in_both(&self.regions[at]);
             self.regions[at].change_peers(&changes);
-            let has_both_sites = self.has_both_sites(&self.regions[at]);
-            self.regions[at].is_covered &= has_both_sites;
+            let region = &self.regions[at];
+            let is_unlucky = self.in_both(region) < had && self.has_unnoticed_failure(region);
+            let stays_covered = self.has_both_sites(region) && !is_unlucky;
+            self.regions[at].is_covered &= stays_covered;
         }
+    }
+
+    /// A removal commits with the votes of the old peers. So PD can remove the last complete copy in a site,
+    /// if it cannot know yet that another store there has failed.
+    fn has_unnoticed_failure(&self, region: &Region) -> bool {
+        region.voters().any(|store| {
+            let responded = region.responded.get(&store).copied().unwrap_or_default();
+            !self.stores[&store].is_up && sim_os::now() - responded < DISCONNECTED
+        })
     }
 }
 

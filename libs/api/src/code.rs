@@ -205,7 +205,7 @@ codes! {
     KeysUnroutable, "KEYS_UNROUTABLE", Down, "Some keys have no region",
         "Parts of the key space are not covered by any known Region.",
         "After 10 s. A new leader first waits up to 90 s for all Regions to report.",
-        "Restart the stores that are down, because they led these Regions. `pd-ctl region range-holes` lists the key ranges.";
+        "Restart the stores that are down, because they led these Regions. If none is down, look for failed elections in the logs of the stores. `pd-ctl region range-holes` lists the key ranges.";
     RegionSilent, "REGION_SILENT", Down, "Regions have no leader",
         "A Region has no leader, although a majority of its stores send heartbeats. It can serve neither reads nor writes.",
         "15 to 23 min after this PD leader saw the store of the Region's leader restart or disappear, unless the Region has reported since. Silence alone proves nothing, because an idle Region sends no heartbeat for hours.",

@@ -277,8 +277,10 @@ impl Operator {
             names_all || by_address || check.stores.iter().any(|id| *id == it.id || Some(*id) == it.unmounted)
         };
         // Without a leader, nobody tells PD which store is cut off. The logs to which the check points do.
+        let names_logs =
+            has(Code::RegionSilent) || check.next.iter().any(|it| it.contains("logs of the stores"));
         let is_in_logs = |it: &Machine| {
-            has(Code::RegionSilent) && matches!(it.defect, Some(Defect::CutFromStores | Defect::WrongAddress))
+            names_logs && matches!(it.defect, Some(Defect::CutFromStores | Defect::WrongAddress))
         };
         for machine in scene.machines_where(|it| is_named(it) || is_in_logs(it)) {
             let is_explained = match machine.defect {
@@ -313,6 +315,16 @@ impl Operator {
                 }
                 it.defect = it.defect.filter(|_| !is_explained);
             });
+        }
+
+        // After a restore, the runbook says to restart a store that PD lists with its old address.
+        let holder = text.split_once("is the address of").and_then(|(_, rest)| numbers(rest).next());
+        if let Some(holder) = holder.and_then(|id| scene.machine(id))
+            && scene.group.was_recovered.get()
+            && !text.contains(&format!(":{}", holder.port))
+            && self.is_due(&format!("restart store {}", holder.id))
+        {
+            scene.change(holder.at, Machine::restart);
         }
 
         for member in scene.group.all() {

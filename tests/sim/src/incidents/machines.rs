@@ -102,13 +102,12 @@ impl Machine {
     }
 
     /// The defect affects only the replica of the first Region that it has had from the start.
-    pub fn has_damaged(&self, region: &Region) -> bool {
-        let is_original = |peer: &metapb::Peer| {
-            peer.store_id == self.id && peer.id > region.meta.id && peer.id < region.meta.id + 10
-        };
+    pub fn has_damaged(&self, region: &Region, peer: &metapb::Peer) -> bool {
+        let is_original = peer.id > region.meta.id && peer.id < region.meta.id + 10;
         self.defect == Some(Defect::Damaged)
             && region.meta.start_key.is_empty()
-            && region.meta.peers.iter().any(is_original)
+            && peer.store_id == self.id
+            && is_original
     }
 
     fn runs(&self) -> bool {
@@ -319,7 +318,8 @@ async fn heartbeat(
         if let Some(Defect::Disk(percent)) = machine.defect { percent } else { machine.used_percent };
     let foreign = CAPACITY / 100 * percent;
     let first = scene.model.borrow().regions.first().cloned();
-    let damaged = first.filter(|region| machine.has_damaged(region)).map(|region| region.meta.id);
+    let is_damaged = |region: &Region| region.meta.peers.iter().any(|peer| machine.has_damaged(region, peer));
+    let damaged = first.filter(is_damaged).map(|region| region.meta.id);
     let stats = StoreStats {
         store_id: id,
         capacity: CAPACITY,

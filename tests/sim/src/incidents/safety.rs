@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use proto::metapb::Peer;
 use tokio::time::sleep;
 
-use super::machines::{Defect, Machine, Power};
+use super::machines::{Machine, Power};
 use super::scene::Scene;
 use crate::report::check;
 
@@ -19,27 +20,22 @@ pub async fn check_copies(scene: &Scene) {
         let now = sim_os::now();
         last_seen.extend(scene.machines_where(|it| it.power != Power::Gone).iter().map(|it| (it.id, now)));
         for region in &scene.model.borrow().regions {
-            let voters = Vec::from_iter(region.voters());
-            let earlier: Vec<u64> = before.insert(region.meta.id, voters.clone()).unwrap_or_default();
-            let has_data = |store: &u64| {
-                // A store may get a fresh copy of the Region whose damaged replica it has given up.
-                let may_be_damaged = |it: &Machine| {
-                    it.defect == Some(Defect::Damaged)
-                        && region.meta.start_key.is_empty()
-                        && earlier.contains(store)
-                };
+            let votes = |peer: &Peer| region.voters().any(|store| store == peer.store_id);
+            let voters = Vec::from_iter(region.meta.peers.iter().copied().filter(votes));
+            let earlier: Vec<Peer> = before.insert(region.meta.id, voters.clone()).unwrap_or_default();
+            let has_data = |peer: &Peer| {
                 let has_it = |it: &Machine| {
-                    it.id == *store && it.power != Power::Gone && !may_be_damaged(it)
-                        || it.unmounted == Some(*store)
+                    it.id == peer.store_id && it.power != Power::Gone && !it.has_damaged(region, peer)
+                        || it.unmounted == Some(peer.store_id)
                 };
                 !scene.machines_where(has_it).is_empty()
             };
             // A move may end on a store whose loss PD cannot know of yet.
-            let was_just_lost =
-                |store: &u64| last_seen.get(store).is_some_and(|at| *at < now && now - *at < NOTICED_WITHIN);
-            let had =
-                earlier.iter().filter(|id| has_data(id) || was_just_lost(id) && voters.contains(id)).count();
-            let has = voters.iter().filter(|id| has_data(id) || was_just_lost(id)).count();
+            let was_just_lost = |peer: &Peer| {
+                last_seen.get(&peer.store_id).is_some_and(|at| *at < now && now - *at < NOTICED_WITHIN)
+            };
+            let had = earlier.iter().filter(|it| has_data(it) || was_just_lost(it) && votes(it)).count();
+            let has = voters.iter().filter(|it| has_data(it) || was_just_lost(it)).count();
             let id = region.meta.id;
             check!(
                 has >= had.min(scene.fewest_replicas.get()),

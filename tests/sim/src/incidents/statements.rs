@@ -39,7 +39,10 @@ impl Claims {
         }
         status.health.checks.iter().for_each(|check| check_who_is_down(scene, check, status));
         self.check_promises(scene, status);
-        self.check_estimates(status);
+        // Commands reach a Region through its leader, and nobody can tell how long such a store will lead it.
+        if scene.machines_where(|it| it.defect == Some(Defect::CutFromPd)).is_empty() {
+            self.check_estimates(status);
+        }
         check_survival(scene, status);
         if scene.group.working().len() < scene.world.plan.members {
             check_members(scene).await;
@@ -68,7 +71,16 @@ impl Claims {
         self.repairs.retain(|store, _| {
             !scene.machine(*store).is_some_and(|it| it.is_registered && it.defect != Some(Defect::CutFromPd))
         });
-        for (store, (due, had)) in &self.repairs {
+        // If the repair of another store has taken the last free places, PD has to withdraw its promise.
+        let has_other_begun = |own: &u64| {
+            self.repairs.iter().any(|(store, (_, had))| store != own && scene.replicas_on(*store) < *had)
+        };
+        let is_withdrawn = |store: &u64| {
+            let lacks_store = |it: &Check| it.outlook.as_ref().is_some_and(|it| it.contains("has no store"));
+            has_other_begun(store)
+                && status.health.checks.iter().any(|it| it.stores.contains(store) && lacks_store(it))
+        };
+        for (store, (due, had)) in self.repairs.iter().filter(|(store, _)| !is_withdrawn(store)) {
             let has_begun = *had == 0 || scene.replicas_on(*store) < *had;
             check!(
                 has_begun || now < *due + SLACK,

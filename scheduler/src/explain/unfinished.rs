@@ -6,7 +6,7 @@ use super::{Subject, explain_region};
 use crate::checker::{self, PlacementFix};
 use crate::cluster::{Cluster, LEARNING_MS_MAX, Store};
 use crate::index::{ListRole, Slot, StoreLists};
-use crate::model::{NodeState, RegionId, StoreId, StoreState, Time};
+use crate::model::{NodeState, PeerRole, RegionId, StoreId, StoreState, Time};
 use crate::operator::{Cause, OperatorController};
 use crate::placement::Placement;
 use crate::refusal::{Refusal, RefusalKind};
@@ -132,10 +132,14 @@ pub(super) fn without_targets(
         }
     };
     let of_store = |store: StoreId| {
-        // A Region in a joint state can always take its next step, which says nothing about the repair.
+        // A Region can always leave a joint state or drop the learner of an interrupted move, which says
+        // nothing about the repair.
         let is_repairable = |slot: &Slot| {
             let view = cluster.index.view(*slot);
-            !view.meta.is_joint() && cluster.check_majority(&view, now).is_ok()
+            let fit = cluster.fit(&view, &[], now);
+            let mut orphans = fit.peers().iter().filter(|it| it.rule.is_none());
+            let is_leftover = orphans.any(|it| it.peer.store == store && it.peer.role == PeerRole::Learner);
+            !view.meta.is_joint() && !is_leftover && cluster.check_majority(&view, now).is_ok()
         };
         let repairable = regions_on(cluster, store).take(SILENT_STORE_SCAN).filter(is_repairable);
         let all = repairable.take(SILENT_STORE_CHECKS).map(|slot| no_target(store, slot));

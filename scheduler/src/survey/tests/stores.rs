@@ -366,3 +366,21 @@ fn a_region_in_a_joint_state_does_not_make_an_impossible_repair_look_possible() 
         assert!(!outlooks.is_empty() && outlooks.iter().all(has_no_target), "{outlooks:?}");
     }
 }
+
+#[test]
+fn a_leftover_learner_does_not_make_an_impossible_repair_look_possible() {
+    for moving in 0..3 {
+        let mut scene = Scene::new(4, 3);
+        let report = &mut scene.reports[moving];
+        let mut learner = report.meta.peers[2];
+        (learner.id.0, learner.role) = (999, crate::model::PeerRole::Learner);
+        report.meta.peers[2].store = StoreId(4);
+        report.meta.peers.push(learner);
+        report.meta.epoch.conf_ver += 3;
+        scene.beat_regions();
+        scene.stores.retain(|store| *store < 3);
+        scene.pass(30);
+        let input = scene.planner.survey_input(scene.now);
+        assert_eq!(Vec::from_iter(input.without_targets.iter().map(|it| it.0.0)), [3, 4]);
+    }
+}

@@ -96,7 +96,7 @@ pub enum Refusal {
         store: StoreId,
         for_ms: u64,
         /// Of the connected stores with its other voters, the one that has run longest. So if a restart of
-        /// this one does not help, another is next. None while a recent restart may still help.
+        /// this one does not help, another is next. None while one of them may be restarting.
         candidate: Option<StoreId>,
     },
     #[error("store {0} holds a replica of the region already")]

@@ -8,7 +8,7 @@ use super::classify::RegionProblem;
 use super::unhealthy_regions::UnhealthyRegions;
 use crate::cluster::Cluster;
 use crate::index::RegionBatch;
-use crate::model::{PeerRole, RegionId, RegionView, StoreId, Time};
+use crate::model::{PeerRole, RegionId, RegionView, StoreId, StoreProblem, Time};
 use crate::placement::{Placement, StoreStatus};
 use crate::refusal::Refusal;
 
@@ -62,18 +62,19 @@ pub(super) fn leader_lost(
 ) -> Refusal {
     let (store, peers) = (region.leader.store, region.meta.peers.iter());
     let others = peers.filter(|peer| peer.store != store && peer.role == PeerRole::Voter);
-    let connected = Vec::from_iter(others.filter_map(|peer| {
-        let status = status(peer.store).filter(|it| it.health.problem().is_none())?;
-        Some((status.restarted_at, peer.store))
-    }));
-    let is_electing = connected.iter().filter_map(|it| it.0).any(|at| now.ms_since(at) < ELECTION_MS_MAX);
+    let others = Vec::from_iter(others.filter_map(|peer| Some((peer.store, status(peer.store)?))));
+    let is_restarting = others.iter().any(|(_, it)| {
+        it.health.problem() == Some(StoreProblem::Disconnected)
+            || it.restarted_at.is_some_and(|at| now.ms_since(at) < ELECTION_MS_MAX)
+    });
+    let connected = others.iter().filter(|(_, it)| !is_restarting && it.health.problem().is_none());
     Refusal::LeaderLost {
         region: region.meta.id,
         store,
         for_ms: status(store)
             .and_then(|it| it.leader_lost_at(region.last_heartbeat))
             .map_or(0, |lost| now.ms_since(lost)),
-        candidate: connected.iter().min().filter(|_| !is_electing).map(|(_, store)| *store),
+        candidate: connected.min_by_key(|(_, it)| it.restarted_at).map(|(store, _)| *store),
     }
 }
 

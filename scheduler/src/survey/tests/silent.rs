@@ -87,6 +87,22 @@ fn if_a_restart_has_not_helped_within_a_minute_the_next_candidate_is_another_sto
 }
 
 #[test]
+fn no_store_is_a_candidate_while_another_one_may_be_restarting() {
+    let mut scene = Scene::new(3, 1);
+    let candidate = |scene: &Scene| {
+        let status = |store| Some(scene.planner.control.cluster.store_status(store, scene.now));
+        let region = scene.planner.control.cluster.index.reader().get_by_id(RegionId(1)).unwrap();
+        let refusal = super::super::silent::leader_lost(&region, status, scene.now);
+        let Refusal::LeaderLost { candidate, .. } = refusal else { panic!("{refusal}") };
+        candidate
+    };
+    assert_eq!(candidate(&scene), Some(StoreId(2)));
+    scene.stores = vec![1, 3];
+    scene.pass(40);
+    assert_eq!(candidate(&scene), None);
+}
+
+#[test]
 fn after_an_outage_leaders_have_time_to_report() {
     let mut scene = Scene::new(3, 5);
     scene.health();

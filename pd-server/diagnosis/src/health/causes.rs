@@ -135,10 +135,6 @@ pub fn steps(finding: &Finding, part: &ClusterPart) -> Vec<Step> {
     if let Some(RegionCause::Store(store, StoreProblem::Unregistered)) = finding.cause {
         return vec![Step::words(format!("restart store {store}, so that it registers"))];
     }
-    // PD has never heard of these Regions, so only their stores know why they elect no leader.
-    if finding.kind == FindingKind::Holes && part.silent.is_empty() {
-        return vec![Step::words("look for failed elections in the logs of the stores")];
-    }
     let mut silent = silent_stores(finding, part);
     // Their own check says what these need.
     let is_in_the_way =

@@ -50,8 +50,11 @@ pub fn describe(finding: &Finding) -> Description {
             format!("{regions} still {has} a surplus peer or an unfinished membership change"),
         ),
         FindingKind::Holes => {
-            // Holes come from Regions whose leaders were on stores that are down.
+            // Holes usually come from Regions whose leaders were on stores that are down. Otherwise, only
+            // their stores know why they elect no leader.
             own.push(steps::show_stores());
+            let logs = Step::words("look for failed elections in the logs of the stores");
+            own.push(logs.only_if("all stores that can return are up"));
             (
                 Code::KeysUnroutable,
                 format!("{} {is} not covered by any region", count(finding.count, "key range")),

@@ -349,10 +349,10 @@ mod tests {
     }
 
     #[test]
-    fn holes_come_with_the_command_that_lists_them_and_without_a_silent_store_point_to_the_logs() {
+    fn holes_come_with_the_command_that_lists_them_and_point_to_the_logs() {
         let range = FindingSubject::Range(bytes::Bytes::new(), bytes::Bytes::from_static(b"m"));
         let check = checked(Finding { subjects: vec![range], ..finding(FindingKind::Holes) });
         let logs = "look for failed elections in the logs of the stores";
-        assert_eq!(check.next, ["pd-ctl -o table region range-holes", logs, "pd-ctl -o table store"]);
+        assert_eq!(check.next, ["pd-ctl -o table region range-holes", "pd-ctl -o table store", logs]);
     }
 }

@@ -32,8 +32,8 @@ pub const SITES: [&str; 2] = ["east", "west"];
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 /// After this time, a leader reports a peer as down.
 const MAX_PEER_DOWN: Duration = Duration::from_secs(120);
-/// After this time, PD knows that a store has failed.
-const DISCONNECTED: Duration = Duration::from_secs(21);
+/// After this time, PD knows that a store whose stream has closed has failed.
+const DISCONNECTED: Duration = Duration::from_secs(16);
 const CAUGHT_UP_ENTRIES: usize = 50;
 /// A split adds this to the ID of a Region, for that of the new one.
 const SPLIT_ID_STEP: u64 = 50;
@@ -105,6 +105,11 @@ impl Region {
     pub fn voters(&self) -> impl Iterator<Item = u64> + use<> {
         let [new, _] = self.halves();
         new.into_iter()
+    }
+
+    /// Until then, PD cannot know that the Region depends on its leader's store.
+    pub fn has_reported_leader(&self) -> bool {
+        self.reported_term == self.term
     }
 
     pub fn has_quorum(&self, counts: impl Fn(u64) -> bool) -> bool {
@@ -295,7 +300,11 @@ impl Model {
             let had = self.in_both(&self.regions[at]);
             self.regions[at].change_peers(&changes);
             let region = &self.regions[at];
-            let is_unlucky = self.in_both(region) < had && self.has_unnoticed_failure(region);
+            let is_unlucky = self.in_both(region) < had
+                && changes
+                    .iter()
+                    .filter_map(|it| it.peer)
+                    .any(|removed| self.has_unnoticed_failure(region, self.stores[&removed.store_id].site));
             let stays_covered = self.has_both_sites(region) && !is_unlucky;
             self.regions[at].is_covered &= stays_covered;
         }
@@ -303,8 +312,8 @@ impl Model {
 
     /// A removal commits with the votes of the old peers. So PD can remove the last complete copy in a site,
     /// if it cannot know yet that another store there has failed.
-    fn has_unnoticed_failure(&self, region: &Region) -> bool {
-        region.voters().any(|store| {
+    fn has_unnoticed_failure(&self, region: &Region, site: &str) -> bool {
+        region.voters().filter(|store| self.stores[store].site == site).any(|store| {
             let responded = region.responded.get(&store).copied().unwrap_or_default();
             !self.stores[&store].is_up && sim_os::now() - responded < DISCONNECTED
         })

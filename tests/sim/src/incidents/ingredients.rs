@@ -88,18 +88,6 @@ impl Ingredient {
     fn goes_with(self, other: Self) -> bool {
         let has_other_layout = self.layout().zip(other.layout()).is_some_and(|(one, other)| one != other);
         let is_about_members = |it: Self| it.members().is_some();
-        // The model of TiKV has no unsafe recovery, so no Region may lose two replicas for good.
-        let loses_data = |it| {
-            matches!(
-                it,
-                Self::StoreIsLost
-                    | Self::StoreLosesDisk
-                    | Self::RegionsElectNoLeader
-                    | Self::DrainOfDeadStore
-                    | Self::LongDownTime
-                    | Self::TooFewReplicas
-            )
-        };
         let needs_plain_rules = matches!(
             other,
             Self::SettingWithoutEffect
@@ -111,7 +99,7 @@ impl Ingredient {
         !(self == other
             || has_other_layout
             || is_about_members(self) && is_about_members(other)
-            || loses_data(self) && loses_data(other)
+            || self.loses_data() && other.loses_data()
             || (self, other) == (Self::TooFewReplicas, Self::TooManyReplicas)
             || (self, other) == (Self::StoreAtTakenAddress, Self::StoresSwapAddresses)
             // PD would know nothing about those Regions, so it could not name a store to restart.
@@ -119,6 +107,19 @@ impl Ingredient {
             // A store tells its version only when it starts.
             || (self, other) == (Self::StoreOfNewVersion, Self::GroupIsLost)
             || self == Self::DrStops && needs_plain_rules)
+    }
+
+    /// The model of TiKV has no unsafe recovery, so no Region may lose two replicas for good.
+    const fn loses_data(self) -> bool {
+        matches!(
+            self,
+            Self::StoreIsLost
+                | Self::StoreLosesDisk
+                | Self::RegionsElectNoLeader
+                | Self::DrainOfDeadStore
+                | Self::LongDownTime
+                | Self::TooFewReplicas
+        )
     }
 
     pub fn layout(self) -> Option<Layout> {
@@ -180,16 +181,9 @@ impl Ingredient {
             }
             Self::StoreHasDefect => {
                 use Defect::{CutFromPd, CutFromStores, Damaged, Disk, Flaps, Slow, WrongAddress};
-                let defect = one_of([
-                    Disk(85),
-                    Disk(97),
-                    CutFromPd,
-                    CutFromStores,
-                    Flaps,
-                    Slow,
-                    Damaged,
-                    WrongAddress,
-                ]);
+                let all = [Disk(85), Disk(97), CutFromPd, CutFromStores, Flaps, Slow, Damaged, WrongAddress];
+                let loses_data = scene.world.plan.ingredients.iter().any(|it| it.loses_data());
+                let defect = one_of(all.into_iter().filter(|it| !(loses_data && *it == Damaged)));
                 scene.change(first()?.at, |it| {
                     it.defect = defect;
                     it.starts += u32::from(matches!(defect, Some(WrongAddress)));
@@ -205,7 +199,7 @@ impl Ingredient {
                 model
                     .regions
                     .iter_mut()
-                    .filter(|it| it.leader == store.id)
+                    .filter(|it| it.leader == store.id && it.has_reported_leader())
                     .take(3)
                     .for_each(|it| it.is_hung = true);
                 set_power(store, Power::Gone);

@@ -166,7 +166,10 @@ impl Operator {
             !scene.machines_where(|it| it.power == Power::Gone).is_empty()
         } else if has("election") {
             scene.model.borrow().regions.iter().any(|region| region.is_hung)
-        } else if ["no tool", "you do not need", "no longer", "still exists"].into_iter().any(has) {
+        } else if ["can return", "no tool", "you do not need", "no longer", "still exists"]
+            .into_iter()
+            .any(has)
+        {
             true
         } else if [
             "is planned",
@@ -185,7 +188,7 @@ impl Operator {
         }
     }
 
-    /// After a restore, the runbook says to update the settings if the preview shows that they are outdated.
+    /// A preview that removes replicas makes a person check `max-replicas`, as the runbook of a restore says.
     /// Moves that the loss has interrupted leave a few replicas that are right to remove.
     async fn likes_preview(&mut self) -> bool {
         let Some(preview) = self.preview.take() else { return false };
@@ -199,7 +202,7 @@ impl Operator {
         let were_removed = self.scene.fewest_replicas.get() < self.scene.replicas
             && peers.iter().any(|peers| *peers < self.scene.replicas)
             && !self.scene.mistakes.borrow().iter().any(|it| it.correction.contains("max-replicas"));
-        if (is_alarming || were_removed) && self.scene.group.was_recovered.get() {
+        if is_alarming || were_removed && self.scene.group.was_recovered.get() {
             self.run(&format!("config set max-replicas {}", self.scene.replicas)).await;
         }
         !is_alarming && !preview.contains("incomplete")

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::{Check, Code, EventKind, EventList};
 
-use super::machines::{Defect, Machine};
+use super::machines::{Defect, Machine, Power};
 use super::scene::{Scene, Status};
 use crate::report::{self, check};
 
@@ -39,10 +39,7 @@ impl Claims {
         }
         status.health.checks.iter().for_each(|check| check_who_is_down(scene, check, status));
         self.check_promises(scene, status);
-        // Commands reach a Region through its leader, and nobody can tell how long such a store will lead it.
-        if scene.machines_where(|it| it.defect == Some(Defect::CutFromPd)).is_empty() {
-            self.check_estimates(status);
-        }
+        self.check_estimates(scene, status);
         check_survival(scene, status);
         if scene.group.working().len() < scene.world.plan.members {
             check_members(scene).await;
@@ -78,6 +75,7 @@ impl Claims {
         let is_withdrawn = |store: &u64| {
             let lacks_store = |it: &Check| it.outlook.as_ref().is_some_and(|it| it.contains("has no store"));
             has_other_begun(store)
+                && !has_place(scene, *store)
                 && status.health.checks.iter().any(|it| it.stores.contains(store) && lacks_store(it))
         };
         for (store, (due, had)) in self.repairs.iter().filter(|(store, _)| !is_withdrawn(store)) {
@@ -89,7 +87,14 @@ impl Claims {
         }
     }
 
-    fn check_estimates(&mut self, status: &Status) {
+    fn check_estimates(&mut self, scene: &Scene, status: &Status) {
+        // Commands reach a Region through its leader, and nobody can tell how long such a store will lead it.
+        let may_delay = |it: &Machine| {
+            it.defect == Some(Defect::CutFromPd) && it.power == Power::On && scene.replicas_on(it.id) > 0
+        };
+        if !scene.machines_where(may_delay).is_empty() {
+            self.ends.clear();
+        }
         let (now, health, text) = (sim_os::now(), &status.health, &status.text);
         self.ends.retain(|kind, _| health.work.iter().any(|work| work.kind == *kind));
         for work in &health.work {
@@ -108,6 +113,16 @@ impl Claims {
             }
         }
     }
+}
+
+/// Whether a working store could take one of the replicas on this store, regardless of zones.
+fn has_place(scene: &Scene, store: u64) -> bool {
+    let working = scene.machines_where(|it| it.is_registered && !scene.drained.borrow().contains(&it.id));
+    let model = scene.model.borrow();
+    model.regions.iter().filter(|region| model.commits(region)).any(|region| {
+        let holds = |id: u64| region.meta.peers.iter().any(|peer| peer.store_id == id);
+        holds(store) && working.iter().any(|it| !holds(it.id))
+    })
 }
 
 /// Reads a time such as `1 m 30 s` at the start of a text.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use pd_client::{Client, Options};
 use testkit::certificates::{Authority, VALID, cluster_with, sections};
-use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, stores_up};
+use testkit::cluster::{Cluster, Setup, TIMEOUT, eventually, http, stores_up};
 use testkit::external;
 use tests::writes::without_scheme;
 use tls::Tls;
@@ -178,6 +178,10 @@ async fn sessions_of_etcds_client_survive_kills_of_the_leader() -> Result<()> {
         }
         ensure!(go.ask("elected").await? == "first");
         cluster.start_members()?;
+        // Otherwise the next kill leaves no majority until this member has started, and the client gives its
+        // sessions up after their 5 s.
+        let ready = format!("{}/readyz", cluster.endpoints()[leader]);
+        eventually("the restarted member", TIMEOUT, async || http::get(&ready).await).await?;
     }
     // No client keeps this session alive any more. Its lease expires, and the other candidate is elected.
     go.ask("abandon first").await?;

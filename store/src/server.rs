@@ -11,6 +11,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tls::Tls;
+use tokio::io::{self, AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -125,6 +126,9 @@ async fn connection(stream: TcpStream, tls: Tls, from: SocketAddr, app: Router) 
         Some(name) => app.layer(Extension(ClientCertificate(name.into()))),
         None => app,
     };
+    let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_MAX, with_whole_preface(stream)).await else {
+        return;
+    };
     let mut builder = auto::Builder::new(TokioExecutor::new());
     let timer = hyper_util::rt::TokioTimer::new();
     builder.http2().timer(timer).keep_alive_interval(PING).keep_alive_timeout(PING_TIMEOUT);
@@ -147,8 +151,19 @@ async fn connection(stream: TcpStream, tls: Tls, from: SocketAddr, app: Router) 
     }
 }
 
+/// Holds back a part of HTTP/2's preface, which hyper would take for a bad HTTP/1 request.
+async fn with_whole_preface(stream: tls::Stream) -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
+    const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    let ((mut reader, writer), mut start) = (io::split(stream), Vec::new());
+    while start.len() < PREFACE.len() && PREFACE.starts_with(&start) && reader.read_buf(&mut start).await? > 0
+    {
+    }
+    Ok(io::join(std::io::Cursor::new(start).chain(reader), writer))
+}
+
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt;
     use tower::ServiceExt;
 
     use super::*;
@@ -160,6 +175,20 @@ mod tests {
         let response = app.oneshot(request.body(axum::body::Body::empty()).unwrap()).await.unwrap();
         let header = |name| response.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
         (header("grpc-status"), header("grpc-message").unwrap_or_default())
+    }
+
+    #[tokio::test]
+    async fn a_preface_that_arrives_in_two_parts_is_not_taken_for_http_1() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, from) = listener.accept().await.unwrap();
+        tokio::spawn(connection(stream, Tls::default(), from, Router::new()));
+        client.write_all(b"PRI * HTTP/2.0\r\n\r\n").await.unwrap();
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        client.write_all(b"SM\r\n\r\n").await.unwrap();
+        let mut frame = [0; 4];
+        client.read_exact(&mut frame).await.unwrap();
+        assert_eq!(frame[3], 4, "the server begins with its settings");
     }
 
     #[tokio::test]

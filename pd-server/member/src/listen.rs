@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
-use pd_limits::connection::{Accepting, LogThrottle, MinReadRate};
+use pd_limits::connection::{Accepting, AuthorityRepair, LogThrottle, MinReadRate};
 use pd_limits::{HEADER_WITHIN, MEMBER_CONNECTIONS_MAX, OPENING_CONNECTIONS_MAX};
 use pd_records::access::Rules;
 use pd_records::config::ServerUrl;
@@ -184,7 +184,8 @@ async fn serve_connection(stream: Stream, opened: Instant, tls: Tls, Services { 
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http1().keep_alive(false);
     builder.http2().timer(TokioTimer::new()).keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE);
-    let serving = builder.serve_connection(TokioIo::new(MinReadRate::new(stream, opened)), service);
+    let stream = AuthorityRepair::new(MinReadRate::new(stream, opened));
+    let serving = builder.serve_connection(TokioIo::new(stream), service);
     let ended = tokio::select! {
         ended = serving => ended,
         // A member connects again immediately, and then shows its present certificate.
@@ -220,6 +221,24 @@ mod tests {
         let mut member = TcpStream::connect(address).await.unwrap();
         member.write_all(HELLO).await.unwrap();
         assert!(member.read(&mut [0]).await.unwrap() > 0, "a member is served");
+        serving.abort();
+    }
+
+    #[tokio::test]
+    async fn a_preface_that_arrives_in_two_parts_is_not_taken_for_http_1() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let serving = tokio::spawn(accept(listener, Tls::default(), None, Routes::default().into()));
+        for at in 1..HELLO.len() {
+            let mut member = TcpStream::connect(address).await.unwrap();
+            member.set_nodelay(true).unwrap();
+            member.write_all(&HELLO[..at]).await.unwrap();
+            sleep(Duration::from_millis(10)).await;
+            member.write_all(&HELLO[at..]).await.unwrap();
+            let mut frame = [0; 4];
+            member.read_exact(&mut frame).await.unwrap();
+            assert_eq!(frame[3], 4, "the server begins with its settings, after a first part of {at} bytes");
+        }
         serving.abort();
     }
 }

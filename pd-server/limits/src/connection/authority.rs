@@ -6,6 +6,8 @@
 //! reads. Each new character has a Huffman code of the same length as the old one, so frame lengths and the
 //! sizes in HPACK's dynamic table (RFC 7541) stay the same. Whatever is malformed passes unchanged, for `h2`
 //! to reject.
+//!
+//! The preface passes only once it is whole, because hyper would take a part of it for a bad HTTP/1 request.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -26,7 +26,7 @@ pub enum Step {
         /// The new leader.
         to: Peer,
     },
-    /// Changes several peers at once through a joint state.
+    /// Changes the roles of peers. Several changes go through a joint state.
     EnterJoint {
         /// Peers that become voters.
         promote: Vec<Peer>,
@@ -169,6 +169,12 @@ impl Step {
                 Err(StepBlock::WouldHitLeader(peer.id))
             }
             Step::PromoteLearner(peer) | Step::SwitchWitness(peer) => must_have(meta, peer),
+            // TiKV demotes a leader only through a joint state.
+            Step::EnterJoint { promote, demote }
+                if promote.is_empty() && matches!(demote[..], [old] if old.id == region.leader.id) =>
+            {
+                Err(StepBlock::WouldHitLeader(region.leader.id))
+            }
             Step::RemovePeer(peer) => {
                 if region.leader.id == peer.id {
                     Err(StepBlock::WouldHitLeader(peer.id))

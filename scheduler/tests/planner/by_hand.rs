@@ -3,7 +3,7 @@
 use crate::simulated::SimCluster;
 use scheduler::{
     Action, Cause, CheckerName, Config, Effect, EndReason, Input, OperatorChange, OperatorKind,
-    OperatorRequest, PeerRole, Refusal, RegionId, SplitPolicy, Step, StoreId, TargetRole,
+    OperatorRequest, PeerRole, Refusal, RegionId, SplitPolicy, Step, StepBlock, StoreId, TargetRole,
 };
 
 const REGION: RegionId = RegionId(1);
@@ -340,4 +340,27 @@ fn a_region_without_keys_is_not_split_and_the_reason_is_known() {
             "admin-split-region: timed out: the region has no keys at which its store could split it";
         assert_eq!(why.ended.last().unwrap().1, reason);
     }
+}
+
+#[test]
+fn a_demotion_ends_immediately_if_its_voter_is_elected() {
+    let mut cluster = SimCluster::new(Config::default(), 1, 4);
+    cluster.add_regions(&[(vec![1, 2, 3, 4], 10)]);
+    cluster.deaf = true;
+    cluster.run(2_000);
+    let mut report = cluster.region(1).clone();
+    let (old, leader) = (report.meta.peers[1], report.leader);
+    assert_ne!(old, leader);
+    let role = |store| if store == old.store { TargetRole::Learner } else { TargetRole::Voter };
+    let targets = report.meta.peers.iter().map(|peer| (peer.store, role(peer.store))).collect();
+    cluster
+        .planner
+        .add_operator(cluster.now, OperatorRequest::TransferRegion { region: REGION, targets })
+        .unwrap();
+    (report.leader, report.term) = (old, report.term + 1);
+    cluster.planner.handle(cluster.now, Input::RegionHeartbeat(report)).unwrap();
+    let ended =
+        OperatorChange::Ended(EndReason::StepImpossible { index: 0, why: StepBlock::WouldHitLeader(old.id) });
+    let mut effects = std::iter::from_fn(|| cluster.planner.poll_effect());
+    assert!(effects.any(|effect| matches!(effect, Effect::Operator(event) if event.what == ended)));
 }

@@ -6,9 +6,9 @@ use super::{Subject, explain_region};
 use crate::checker::{self, PlacementFix};
 use crate::cluster::{Cluster, LEARNING_MS_MAX, Store};
 use crate::index::{ListRole, Slot, StoreLists};
-use crate::model::{NodeState, PeerRole, RegionId, StoreId, StoreState, Time};
+use crate::model::{NodeState, PeerRole, RegionId, RegionView, StoreId, StoreState, Time};
 use crate::operator::{Cause, OperatorController};
-use crate::placement::Placement;
+use crate::placement::{PeerFit, Placement};
 use crate::refusal::{Refusal, RefusalKind};
 use crate::survey::{Drain, RepairStop, check_leader};
 
@@ -111,10 +111,17 @@ pub(super) fn without_targets(
     placement: &Placement,
     now: Time,
 ) -> Vec<(StoreId, Refusal)> {
-    let no_target = |store: StoreId, slot: Slot| {
+    // A Region can always leave a joint state or drop the learner of an interrupted move, which says nothing
+    // about the repair.
+    let lost_replica = |store: StoreId, slot: Slot| {
         let view = cluster.index.view(slot);
-        let fit = cluster.fit(&view, &[], now);
-        let lost = fit.peers().iter().find(|it| it.peer.store == store)?;
+        let lost = *cluster.fit(&view, &[], now).peers().iter().find(|it| it.peer.store == store)?;
+        let is_leftover = lost.rule.is_none() && lost.peer.role == PeerRole::Learner;
+        let is_repairable =
+            !view.meta.is_joint() && !is_leftover && cluster.check_majority(&view, now).is_ok();
+        is_repairable.then_some((slot, view, lost))
+    };
+    let no_target = |(slot, view, lost): (Slot, RegionView, PeerFit)| {
         let fix = match lost.rule {
             Some(rule) => {
                 PlacementFix::Replace { old: lost.peer, cause: Cause::ReplaceDownPeer, learner: None, rule }
@@ -132,17 +139,9 @@ pub(super) fn without_targets(
         }
     };
     let of_store = |store: StoreId| {
-        // A Region can always leave a joint state or drop the learner of an interrupted move, which says
-        // nothing about the repair.
-        let is_repairable = |slot: &Slot| {
-            let view = cluster.index.view(*slot);
-            let fit = cluster.fit(&view, &[], now);
-            let mut orphans = fit.peers().iter().filter(|it| it.rule.is_none());
-            let is_leftover = orphans.any(|it| it.peer.store == store && it.peer.role == PeerRole::Learner);
-            !view.meta.is_joint() && !is_leftover && cluster.check_majority(&view, now).is_ok()
-        };
-        let repairable = regions_on(cluster, store).take(SILENT_STORE_SCAN).filter(is_repairable);
-        let all = repairable.take(SILENT_STORE_CHECKS).map(|slot| no_target(store, slot));
+        let scanned = regions_on(cluster, store).take(SILENT_STORE_SCAN);
+        let all =
+            scanned.filter_map(|slot| lost_replica(store, slot)).take(SILENT_STORE_CHECKS).map(no_target);
         Some((store, all.collect::<Option<Vec<_>>>()?.into_iter().next()?))
     };
     let is_silent = |store: &&Store| {

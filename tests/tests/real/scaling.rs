@@ -105,7 +105,7 @@ async fn a_store_that_dies_during_a_drain_is_repaired_first() -> Result<()> {
     scenario.settled(3).await?;
     let (drained, dead) = (scenario.store_id(0).await?, scenario.store_id(1).await?);
     scenario.expect(STORE_AWAY);
-    scenario.expect(&["STORE_DOWN", "DRAIN_BLOCKED", "REPAIR_BLOCKED"]);
+    scenario.expect(&["STORE_DOWN", "DRAIN_BLOCKED", "REPAIR_BLOCKED", "SCHEDULING_HALTED"]);
 
     // These Regions are so small that the drain would end before the other store counts as down.
     for command in ["config set replica-schedule-limit 0", "config set max-store-down-time 30s"] {

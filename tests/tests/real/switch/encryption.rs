@@ -13,7 +13,7 @@ use testkit::real::{PdCtl, Scenario};
 use tests::switch::Sites;
 
 use super::tikv_pd;
-use crate::round_trip::{hand_back, switch};
+use crate::round_trip::{hand_back, replace, switch};
 
 /// Part of a Region's key. It is short, because TiKV puts a byte of its own after every eight.
 const MARK: &str = "Zq7Kx2";
@@ -26,6 +26,11 @@ async fn an_encrypted_tikv_pd_is_replaced_under_load_and_decrypts_its_regions_af
     options.tikv_pd = true;
     options.setup.pd_toml = encryption(keys.path())?;
     let mut scenario = Scenario::start_with(options).await?;
+    // At its first start, a follower of tikv/pd can miss the new data key, and then stores Regions in plain text.
+    let leader = scenario.pd_leader().await?;
+    for follower in (0..3).filter(|index| *index != leader) {
+        replace(&mut scenario, follower).await?;
+    }
     let split = format!(
         "CREATE TABLE secrets (id VARCHAR(200) PRIMARY KEY CLUSTERED); SPLIT TABLE secrets BY ('{}')",
         MARK.repeat(20)

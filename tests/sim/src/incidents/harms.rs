@@ -53,7 +53,7 @@ impl Harm {
 }
 
 fn harms(scene: &Scene) -> BTreeSet<Harm> {
-    let (model, group) = (scene.model.borrow(), &scene.group);
+    let (model, group, mistakes) = (scene.model.borrow(), &scene.group, scene.mistakes.borrow());
     let working =
         |region: &Region| Vec::from_iter(region.voters().filter(|id| model.reaches(region.leader, *id)));
     let is_staying = |id: &u64| !scene.drained.borrow().contains(id);
@@ -63,6 +63,16 @@ fn harms(scene: &Scene) -> BTreeSet<Harm> {
     let is_in_one_zone =
         |region: &Region| ZONES.iter().any(|zone| !region.has_quorum(|id| model.stores[&id].site != *zone));
     let regions = || model.regions.iter();
+    let mut mistakes = Vec::from_iter(mistakes.iter().filter(|it| it.is_harmful));
+    let mut replicas = scene.replicas;
+    // An owner who lowers `max-replicas` and keeps only two stores may want just that, so PD raises no alarm.
+    if scene.fewest_replicas.get() < replicas
+        && model.stores.keys().filter(|id| is_staying(id)).count() < 3
+        && let Some(at) = mistakes.iter().position(|it| it.correction.contains("max-replicas"))
+    {
+        mistakes.remove(at);
+        replicas = scene.fewest_replicas.get();
+    }
 
     let general = [
         (Harm::NoPdLeader, group.is_empty.get() || 2 * group.working().len() <= group.all().len()),
@@ -72,7 +82,7 @@ fn harms(scene: &Scene) -> BTreeSet<Harm> {
         ),
         (Harm::MemberNeglected, !group.neglected.borrow().is_empty()),
         (Harm::RegionWithoutLeader, regions().any(|it| !model.commits(it))),
-        (Harm::RegionShort, regions().any(|it| model.commits(it) && working(it).len() < scene.replicas)),
+        (Harm::RegionShort, regions().any(|it| model.commits(it) && working(it).len() < replicas)),
         (Harm::RegionInOneZone, has_zones && regions().any(is_in_one_zone)),
     ];
     let impaired = scene.machines_where(|it| {
@@ -86,12 +96,11 @@ fn harms(scene: &Scene) -> BTreeSet<Harm> {
             && (it.is_rejected || has_defect || it.version != store::STORE_VERSION)
     });
     let drains = scene.drained.borrow().clone().into_iter().map(|id| (id, scene.replicas_on(id)));
-    let mistakes = scene.mistakes.borrow();
 
     let mut harms = BTreeSet::from_iter(general.into_iter().filter(|(_, is)| *is).map(|(harm, _)| harm));
     harms.extend(impaired.iter().map(|machine| Harm::StoreImpaired(machine.at)));
     harms.extend(drains.filter(|(_, left)| *left > 0).map(|(id, left)| Harm::DrainStands(id, left)));
-    harms.extend(mistakes.iter().filter(|it| it.is_harmful).map(|it| Harm::Mistake(it.correction.clone())));
+    harms.extend(mistakes.iter().map(|it| Harm::Mistake(it.correction.clone())));
     harms
 }
 

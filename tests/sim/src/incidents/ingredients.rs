@@ -1,5 +1,7 @@
 //! The faults and the ordinary mistakes of which incidents consist.
 
+use std::ops::Range;
+
 use clap::ValueEnum;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{SetGlobalGcBarrierRequest, UpdateServiceGcSafePointRequest};
@@ -10,6 +12,10 @@ use super::scene::{Layout, Mistake, Scene, ZONES, key};
 use crate::chance::{one_of, percent};
 use crate::site_stores::SITES;
 use crate::{faults, report};
+
+/// The numbers of the Regions whose rule allows only one store, in `RuleWithTooFewStores`.
+const ON_SSD: Range<u64> = 2..5;
+const SSD_RULE: &str = "orders/fast";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Ingredient {
@@ -322,13 +328,13 @@ impl Ingredient {
                 scene.run(&format!("store label {} disk=ssd", first()?.id)).await.ok()?;
                 let rule = json!({
                     "group_id": "orders", "id": "fast", "role": "voter", "count": scene.replicas,
-                    "start_key": hex::encode(key(2)), "end_key": hex::encode(key(5)),
+                    "start_key": hex::encode(key(ON_SSD.start)), "end_key": hex::encode(key(ON_SSD.end)),
                     "label_constraints": [{"key": "disk", "op": "in", "values": ["ssd"]}],
                 });
                 let bundle =
                     json!({"group_id": "orders", "group_index": 1, "group_override": true, "rules": [rule]});
                 scene.post("/config/placement-rule/orders", &bundle).await.then_some(())?;
-                remember(scene, "config placement-rules rule-bundle delete orders", &["orders/fast"], true);
+                remember(scene, "config placement-rules rule-bundle delete orders", &[SSD_RULE], true);
             }
             Self::TinyStoreLimit => {
                 let wrong = format!("store limit all {}", one_of(["0.01", "0.5", "2"])?);
@@ -402,6 +408,12 @@ async fn err(scene: &Scene, wrong: &str, correction: &str, names: &[&str], is_ha
     scene.run(wrong).await.ok()?;
     remember(scene, correction, names, is_harmful);
     Some(())
+}
+
+/// Whether a mistaken rule allows only one store for the Region with this start key.
+pub fn is_confined(scene: &Scene, start_key: &[u8]) -> bool {
+    scene.mistakes.borrow().iter().any(|it| it.names == [SSD_RULE])
+        && ON_SSD.into_iter().any(|number| key(number) == start_key)
 }
 
 fn remember(scene: &Scene, correction: &str, names: &[&str], is_harmful: bool) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::{Check, Code, EventKind, EventList};
 
+use super::ingredients::is_confined;
 use super::machines::{Defect, Machine, Power};
 use super::scene::{Scene, Status};
 use crate::report::{self, check};
@@ -121,7 +122,7 @@ fn has_place(scene: &Scene, store: u64) -> bool {
     let model = scene.model.borrow();
     model.regions.iter().filter(|region| model.commits(region)).any(|region| {
         let holds = |id: u64| region.meta.peers.iter().any(|peer| peer.store_id == id);
-        holds(store) && working.iter().any(|it| !holds(it.id))
+        holds(store) && !is_confined(scene, &region.meta.start_key) && working.iter().any(|it| !holds(it.id))
     })
 }
 

@@ -67,7 +67,7 @@ fn harms(scene: &Scene) -> BTreeSet<Harm> {
     let mut replicas = scene.replicas;
     // An owner who lowers `max-replicas` and keeps only two stores may want just that, so PD raises no alarm.
     if scene.fewest_replicas.get() < replicas
-        && model.stores.keys().filter(|id| is_staying(id)).count() < 3
+        && scene.machines_where(|it| is_staying(&it.id)).len() < 3
         && let Some(at) = mistakes.iter().position(|it| it.correction.contains("max-replicas"))
     {
         mistakes.remove(at);

@@ -110,6 +110,16 @@ impl Machine {
             && is_original
     }
 
+    /// Whether PD may still replace a lost voter here, which it does until 90 % of the disk is used.
+    pub fn has_room(&self, scene: &Scene) -> bool {
+        self.used_bytes(scene) + REGION_BYTES <= CAPACITY / 100 * 90
+    }
+
+    fn used_bytes(&self, scene: &Scene) -> u64 {
+        let percent = if let Some(Defect::Disk(percent)) = self.defect { percent } else { self.used_percent };
+        CAPACITY / 100 * percent + scene.replicas_on(self.id) as u64 * REGION_BYTES
+    }
+
     fn runs(&self) -> bool {
         let is_between_starts =
             self.defect == Some(Defect::Flaps) && sim_os::now().as_secs() / FLAP.as_secs() % 2 == 1;
@@ -314,9 +324,6 @@ async fn heartbeat(
 ) -> Option<bool> {
     let (header, id) = (scene.world.header().await, machine.id);
     let regions = scene.replicas_on(id) as u64;
-    let percent =
-        if let Some(Defect::Disk(percent)) = machine.defect { percent } else { machine.used_percent };
-    let foreign = CAPACITY / 100 * percent;
     let first = scene.model.borrow().regions.first().cloned();
     let is_damaged = |region: &Region| region.meta.peers.iter().any(|peer| machine.has_damaged(region, peer));
     let damaged = first.filter(is_damaged).map(|region| region.meta.id);
@@ -324,8 +331,8 @@ async fn heartbeat(
         store_id: id,
         capacity: CAPACITY,
         // PD calls no disk low that holds little data and has 8 GiB left.
-        used_size: regions * REGION_BYTES + foreign,
-        available: CAPACITY.saturating_sub(regions * REGION_BYTES + foreign),
+        used_size: machine.used_bytes(scene),
+        available: CAPACITY.saturating_sub(machine.used_bytes(scene)),
         region_count: regions as u32,
         start_time: started_s as u32,
         slow_score: if machine.defect == Some(Defect::Slow) { 100 } else { 1 },

@@ -116,9 +116,11 @@ impl Claims {
     }
 }
 
-/// Whether a working store could take one of the replicas on this store, regardless of zones.
+/// Whether a working store with room could take one of the replicas on this store. It ignores zones, and the
+/// Regions that a rule confines to one store.
 fn has_place(scene: &Scene, store: u64) -> bool {
-    let working = scene.machines_where(|it| it.is_registered && !scene.drained.borrow().contains(&it.id));
+    let is_staying = |it: &Machine| !scene.drained.borrow().contains(&it.id);
+    let working = scene.machines_where(|it| it.is_registered && is_staying(it) && it.has_room(scene));
     let model = scene.model.borrow();
     model.regions.iter().filter(|region| model.commits(region)).any(|region| {
         let holds = |id: u64| region.meta.peers.iter().any(|peer| peer.store_id == id);

@@ -11,6 +11,7 @@ mod ingredients;
 mod machines;
 mod members;
 mod operator;
+mod promises;
 mod safety;
 mod scene;
 mod statements;

@@ -5,25 +5,22 @@ use std::time::Duration;
 
 use api::{Check, Code, EventKind, EventList};
 
-use super::ingredients::is_confined;
 use super::machines::{Defect, Machine, Power};
+use super::promises::Promises;
 use super::scene::{Scene, Status};
 use crate::report::{self, check};
 
 /// Statements may lag behind a change for this long.
-const SETTLED: Duration = Duration::from_secs(45);
+pub const SETTLED: Duration = Duration::from_secs(45);
 /// Promised work may begin or end this much later.
-const SLACK: Duration = Duration::from_secs(90);
-/// Moves that began before a store failed can still take this many replicas from it.
-const MOVES_IN_FLIGHT: usize = 2;
+pub const SLACK: Duration = Duration::from_secs(90);
 /// Work may take this many times as long as estimated.
 const ESTIMATE_FACTOR: u32 = 3;
 
 /// The predictions since the last change.
 #[derive(Default)]
 pub struct Claims {
-    /// For each store, when its repair is to begin, and how many replicas it had.
-    repairs: BTreeMap<u64, (Duration, usize)>,
+    repairs: Promises,
     /// For each kind of work, the latest time by which its first estimate would be fair.
     ends: BTreeMap<String, Duration>,
     /// Whether a Region had too many voters at the last look. PD may not have heard of their removal yet.
@@ -39,7 +36,7 @@ impl Claims {
             return;
         }
         status.health.checks.iter().for_each(|check| check_who_is_down(scene, check, status));
-        self.check_promises(scene, status);
+        self.repairs.check(scene, status);
         self.check_estimates(scene, status);
         check_survival(scene, status);
         if scene.group.working().len() < scene.world.plan.members {
@@ -50,48 +47,13 @@ impl Claims {
         }
     }
 
-    fn check_promises(&mut self, scene: &Scene, status: &Status) {
-        let (now, text) = (sim_os::now(), &status.text);
-        for check in &status.health.checks {
-            let outlook = check.outlook.as_deref().unwrap_or_default();
-            let Some((_, rest)) = outlook.split_once("starts to replace the replicas in ") else { continue };
-            let wait = span(rest);
-            for store in &check.stores {
-                let left = scene.replicas_on(*store);
-                let (_, had) = *self.repairs.entry(*store).or_insert((now + wait, left));
-                check!(
-                    left + MOVES_IN_FLIGHT >= had || wait < SETTLED,
-                    "the repair of store {store} has already begun:\n{text}"
-                );
-            }
-            report::checked("promises of a repair", 1);
-        }
-        self.repairs.retain(|store, _| {
-            !scene.machine(*store).is_some_and(|it| it.is_registered && it.defect != Some(Defect::CutFromPd))
-        });
-        // If the repair of another store has taken the last free places, PD has to withdraw its promise.
-        let has_other_begun = |own: &u64| {
-            self.repairs.iter().any(|(store, (_, had))| store != own && scene.replicas_on(*store) < *had)
-        };
-        let is_withdrawn = |store: &u64| {
-            let lacks_store = |it: &Check| it.outlook.as_ref().is_some_and(|it| it.contains("has no store"));
-            has_other_begun(store)
-                && !has_place(scene, *store)
-                && status.health.checks.iter().any(|it| it.stores.contains(store) && lacks_store(it))
-        };
-        for (store, (due, had)) in self.repairs.iter().filter(|(store, _)| !is_withdrawn(store)) {
-            let has_begun = *had == 0 || scene.replicas_on(*store) < *had;
-            check!(
-                has_begun || now < *due + SLACK,
-                "the promised repair of store {store} never began:\n{text}"
-            );
-        }
-    }
-
     fn check_estimates(&mut self, scene: &Scene, status: &Status) {
-        // Commands reach a Region through its leader, and nobody can tell how long such a store will lead it.
-        let may_delay = |it: &Machine| {
-            it.defect == Some(Defect::CutFromPd) && it.power == Power::On && scene.replicas_on(it.id) > 0
+        let may_delay = |it: &Machine| match it.defect.filter(|_| it.power == Power::On) {
+            // Commands reach a Region through its leader, and nobody knows how long this store will lead it.
+            Some(Defect::CutFromPd) => scene.replicas_on(it.id) > 0,
+            // A move to this store waits for its timeout.
+            Some(Defect::CutFromStores | Defect::WrongAddress) => true,
+            _ => false,
         };
         if !scene.machines_where(may_delay).is_empty() {
             self.ends.clear();
@@ -114,30 +76,6 @@ impl Claims {
             }
         }
     }
-}
-
-/// Whether a working store with room could take one of the replicas on this store. It ignores zones, and the
-/// Regions that a rule confines to one store.
-fn has_place(scene: &Scene, store: u64) -> bool {
-    let is_staying = |it: &Machine| !scene.drained.borrow().contains(&it.id);
-    let working = scene.machines_where(|it| it.is_registered && is_staying(it) && it.has_room(scene));
-    let model = scene.model.borrow();
-    model.regions.iter().filter(|region| model.commits(region)).any(|region| {
-        let holds = |id: u64| region.meta.peers.iter().any(|peer| peer.store_id == id);
-        holds(store) && !is_confined(scene, &region.meta.start_key) && working.iter().any(|it| !holds(it.id))
-    })
-}
-
-/// Reads a time such as `1 m 30 s` at the start of a text.
-fn span(text: &str) -> Duration {
-    let words = Vec::from_iter(text.split([' ', ';', ',']));
-    let part = |pair: &[&str]| {
-        let unit = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)]
-            .into_iter()
-            .find(|(unit, _)| pair.get(1) == Some(unit))?;
-        Some(pair[0].parse::<u64>().ok()? * unit.1)
-    };
-    Duration::from_secs(words.chunks(2).map_while(part).sum())
 }
 
 fn check_who_is_down(scene: &Scene, check: &Check, status: &Status) {

@@ -22,11 +22,23 @@ const CALM: Duration = Duration::from_secs(120);
 /// Long enough for a store to count as disconnected.
 const OUTAGE: Duration = Duration::from_secs(30);
 const ROWS: u64 = 256;
-/// Each resource, and by how much its peak in the last quarter may exceed that in the second. The files
-/// cannot level off yet, because at this load the Raft log takes days to reach the size at which it is
-/// purged.
-const RESOURCES: [(&str, u64); 4] =
-    [("bytes of memory", 10 << 20), ("bytes in files", 10 << 20), ("threads", 3), ("descriptors", 6)];
+const RESOURCES: [Resource; 4] = [
+    Resource { name: "bytes of memory", growth_max: 10 << 20, level: peak },
+    // These cannot level off yet, because at this load the Raft log takes days to reach the size at which it
+    // is purged.
+    Resource { name: "bytes in files", growth_max: 10 << 20, level: peak },
+    // Threads for blocking work come and go in bursts, whereas leaked ones stay.
+    Resource { name: "threads", growth_max: 3, level: median },
+    Resource { name: "descriptors", growth_max: 6, level: peak },
+];
+
+struct Resource {
+    name: &'static str,
+    /// By how much its level in the last quarter may exceed that in the second.
+    growth_max: u64,
+    /// Sums up the samples of a quarter.
+    level: fn(Vec<u64>) -> u64,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -63,7 +75,7 @@ async fn resources_level_off_and_the_status_is_ok_between_faults() -> Result<()>
         eprintln!(
             "minute {}: {:?}",
             start.elapsed().as_secs() / 60,
-            RESOURCES.iter().map(|(name, _)| name).zip(sample).collect::<Vec<_>>()
+            RESOURCES.iter().map(|resource| resource.name).zip(sample).collect::<Vec<_>>()
         );
         samples.push(sample);
         if start.elapsed().as_secs() >= minutes * 60 {
@@ -177,11 +189,29 @@ fn size(directory: &Path) -> Result<u64> {
 fn ensure_level(samples: &[[u64; 4]]) -> Result<()> {
     let quarter = samples.len() / 4;
     ensure!(quarter > 0, "{} rounds are too few to judge", samples.len());
-    for (index, (name, growth_max)) in RESOURCES.iter().enumerate() {
-        let peak =
-            |from: usize| samples[from..][..quarter].iter().map(|sample| sample[index]).max().unwrap_or(0);
-        let (early, late) = (peak(quarter), peak(samples.len() - quarter));
+    for (index, Resource { name, growth_max, level }) in RESOURCES.iter().enumerate() {
+        let values = |from: usize| samples[from..][..quarter].iter().map(|sample| sample[index]).collect();
+        let (early, late) = (level(values(quarter)), level(values(samples.len() - quarter)));
         ensure!(late <= early + growth_max, "the {name} have grown from {early} to {late}");
     }
     Ok(())
+}
+
+fn peak(values: Vec<u64>) -> u64 {
+    values.into_iter().max().unwrap_or(0)
+}
+
+fn median(mut values: Vec<u64>) -> u64 {
+    values.sort_unstable();
+    values[values.len() / 2]
+}
+
+#[test]
+fn a_burst_of_threads_is_no_leak_but_one_more_for_each_killed_leader_is() {
+    let judge = |threads: fn(u64) -> u64| {
+        ensure_level(&Vec::from_iter((0..44).map(|round| [80 << 20, 40 << 20, threads(round), 68])))
+    };
+    judge(|round| if (40..42).contains(&round) { 45 } else { 40 }).unwrap();
+    let leak = judge(|round| 40 + round / 5).unwrap_err();
+    assert_eq!(leak.to_string(), "the threads have grown from 43 to 47");
 }

@@ -36,6 +36,9 @@ jobs:
           - name: upgrade from the last release
             cache: real
             run: make test-upgrade
+          - name: upgrade from 1.1
+            cache: real
+            run: make test-upgrade BASE=fe295af9
           - name: long tests
             cache: test
             run: make test-long

@@ -347,7 +347,7 @@ pub async fn after_an_upgrade(program: PathBuf, released: &Path, replaced: usize
         // An earlier release may not be ready before a store reports, and this one never does.
         sites.wait_for_route(index, "pd/ping").await?;
     }
-    // Until most members are replaced, that release rejects etcd's API.
+    // Until most members are replaced, an earlier release may reject etcd's API.
     write_after_fence(&sites.url(if replaced == 1 { 2 } else { 0 }), "/before", Some("1")).await?;
     for index in 0..3 {
         sites.replace(index, &[]).await?;

@@ -232,8 +232,7 @@ async fn a_released_group_is_upgraded_one_member_at_a_time_under_load() -> Resul
     cluster.wait_for_voters(3).await?;
     let endpoints = cluster.endpoints();
 
-    // After a removal, the handshake of an upgraded member has a field that the released version does not
-    // know.
+    // After a removal, the handshake of an upgraded member has a field that old versions do not know.
     let (voters, leaver) = (["pd-1", "pd-2", "pd-3"], join_released(&mut cluster, "pd-4")?);
     group_is(&cluster, &voters, &["pd-4"]).await?;
     cluster.member(leaver).kill()?;

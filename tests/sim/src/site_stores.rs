@@ -195,6 +195,12 @@ impl Model {
         self.can_lead(region, region.leader) && (!needs_both || region.halves().iter().all(reaches_all_sites))
     }
 
+    /// A move to a store that is cut off from the others waits for its timeout, which PD cannot foresee.
+    pub fn has_stuck_move(&self, region: &Region) -> bool {
+        let mut peers = region.meta.peers.iter();
+        peers.any(|peer| peer.role() == PeerRole::Learner && self.stores[&peer.store_id].is_isolated)
+    }
+
     /// The number of writes that both data centres have.
     pub fn in_both(&self, region: &Region) -> usize {
         let newest = |site| {

@@ -2,8 +2,8 @@
 //! is checked.
 //!
 //! A run deploys a healthy `scene`, and strikes it with a few `ingredients`. The `operator` sees only what
-//! `pd-ctl` prints, while `harms`, `statements` and `safety` compare that with the truth. The stores are
-//! `machines` around the model of TiKV.
+//! `pd-ctl` prints, while `harms`, `statements`, `promises` and `safety` compare that with the truth. The
+//! stores are `machines` around the model of TiKV.
 
 mod coverage;
 mod harms;

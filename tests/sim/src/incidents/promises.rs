@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Check;
-use proto::metapb::PeerRole;
 
 use super::ingredients::is_confined;
 use super::machines::{Defect, Machine};
@@ -16,8 +15,8 @@ use crate::site_stores::Region;
 /// Moves that began before a store failed can still take this many voters from it.
 const MOVES_IN_FLIGHT: usize = 2;
 
-/// By the stores that the health check names. It speaks of them together, and one of them may have only
-/// Regions without a quorum.
+/// The open promises, keyed by the stores that a health check names. These are judged together, because one
+/// of them may have only Regions without a quorum.
 #[derive(Default)]
 pub struct Promises(BTreeMap<Vec<u64>, Promise>);
 
@@ -59,19 +58,11 @@ impl Promises {
 }
 
 impl Promise {
-    /// A move stops at its learner if the new store is cut off from the others, which PD cannot foresee.
     fn has_begun(&self, scene: &Scene, stores: &[u64]) -> bool {
-        let is_moving = |region: &Region| {
-            region.voters().any(|id| stores.contains(&id))
-                && region
-                    .meta
-                    .peers
-                    .iter()
-                    .any(|it| it.role() == PeerRole::Learner && !stores.contains(&it.store_id))
-        };
-        self.voters == 0
-            || voters_on(scene, stores) < self.voters
-            || scene.model.borrow().regions.iter().any(is_moving)
+        let model = scene.model.borrow();
+        let waits =
+            |region: &Region| region.voters().any(|id| stores.contains(&id)) && model.has_stuck_move(region);
+        self.voters == 0 || voters_on(scene, stores) < self.voters || model.regions.iter().any(waits)
     }
 
     /// If other work has taken the last free places, PD has to say so.
@@ -96,7 +87,8 @@ fn voters_on(scene: &Scene, stores: &[u64]) -> usize {
 /// Regions that a rule confines to one store.
 fn has_place(scene: &Scene, stores: &[u64]) -> bool {
     let is_staying = |it: &Machine| !scene.drained.borrow().contains(&it.id);
-    let working = scene.machines_where(|it| it.is_registered && is_staying(it) && it.has_room(scene));
+    let working =
+        scene.machines_where(|it| it.is_registered && it.calls_pd() && is_staying(it) && it.has_room(scene));
     let model = scene.model.borrow();
     model.regions.iter().filter(|region| model.commits(region)).any(|region| {
         let holds = |id: u64| region.meta.peers.iter().any(|peer| peer.store_id == id);

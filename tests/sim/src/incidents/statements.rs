@@ -48,14 +48,14 @@ impl Claims {
     }
 
     fn check_estimates(&mut self, scene: &Scene, status: &Status) {
-        let may_delay = |it: &Machine| match it.defect.filter(|_| it.power == Power::On) {
-            // Commands reach a Region through its leader, and nobody knows how long this store will lead it.
-            Some(Defect::CutFromPd) => scene.replicas_on(it.id) > 0,
-            // A move to this store waits for its timeout.
-            Some(Defect::CutFromStores | Defect::WrongAddress) => true,
-            _ => false,
+        // Commands reach a Region through its leader, and nobody can tell how long such a store will lead it.
+        let may_delay = |it: &Machine| {
+            it.defect == Some(Defect::CutFromPd) && it.power == Power::On && scene.replicas_on(it.id) > 0
         };
-        if !scene.machines_where(may_delay).is_empty() {
+        let model = scene.model.borrow();
+        if !scene.machines_where(may_delay).is_empty()
+            || model.regions.iter().any(|it| model.has_stuck_move(it))
+        {
             self.ends.clear();
         }
         let (now, health, text) = (sim_os::now(), &status.health, &status.text);

@@ -36,9 +36,10 @@ jobs:
           - name: upgrade from the last release
             cache: real
             run: make test-upgrade
-          - name: upgrade from 1.1
-            cache: real
-            run: make test-upgrade BASE=fe295af9
+          - name: upgrade from 1.1, also during a switch
+            cache: upgrade-1.1
+            run: |
+              make real-programs test-upgrade test-real BASE=fe295af9 REAL="$TESTED" T=switch::a_switch_that_an_earlier
           - name: long tests
             cache: test
             run: make test-long

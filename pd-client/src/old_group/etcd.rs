@@ -79,7 +79,10 @@ impl OldGroup {
         if let Some(leader) = found.kvs.first() {
             return Ok((leader.lease == 0).then_some(leader.mod_revision));
         }
-        match self.get(CLUSTER_ID).await? {
+        // An empty tikv/pd gets the ID together with a fence, which may have happened since the first read.
+        let revision = found.header.map_or(0, |header| header.revision);
+        let id = self.range(RangeRequest { key: CLUSTER_ID.into(), revision, ..Default::default() }).await?;
+        match id.kvs.first() {
             Some(record) if record.value == self.cluster_id.to_be_bytes().as_slice() => Ok(None),
             Some(_) | None => wrong("it has another cluster"),
         }

@@ -351,22 +351,33 @@ impl OldGroup {
             if let Holder::NewGroup(member) = holder(leader.as_ref()) {
                 return Ok(member);
             }
-            let key = Bytes::from(self.leader_key());
-            if let Some(leader) = &leader {
-                // This also removes the record. A leader whose lease is over already is not found.
-                let revoke = LeaseRevokeRequest { id: leader.lease };
-                match ask(&self.address, "LeaseRevoke", self.lease().lease_revoke(for_tikv_pd(revoke))).await
-                {
-                    Err(Error::Refused { code: Code::NotFound, .. }) | Ok(_) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            // The condition: the old group has not elected another leader.
-            let (is_free, put) = (unchanged(key.clone(), 0), put(key, owner.encode_to_vec()));
-            // The next round reads the result.
-            self.txn([is_free], vec![put]).await?;
+            self.replace_leader(leader, owner, None).await?;
         }
-        Err(refused(&self.address, "Txn", Code::Aborted, "the leader changes again and again"))
+        Err(self.keeps_electing())
+    }
+
+    /// One attempt, whose result the caller reads afterwards.
+    async fn replace_leader(
+        &self,
+        leader: Option<KeyValue>,
+        owner: &Member,
+        condition: Option<Compare>,
+    ) -> Result<()> {
+        if let Some(leader) = leader {
+            // This also removes the record. A leader whose lease is over already is not found.
+            let revoke = LeaseRevokeRequest { id: leader.lease };
+            match ask(&self.address, "LeaseRevoke", self.lease().lease_revoke(for_tikv_pd(revoke))).await {
+                Err(Error::Refused { code: Code::NotFound, .. }) | Ok(_) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // The old group must not have elected another leader.
+        let conditions = [unchanged(self.leader_key(), 0)].into_iter().chain(condition);
+        self.txn(conditions, vec![put(self.leader_key(), owner.encode_to_vec())]).await.map(drop)
+    }
+
+    fn keeps_electing(&self) -> Error {
+        refused(&self.address, "Txn", Code::Aborted, "the leader changes again and again")
     }
 
     /// Asks every member for a timestamp.

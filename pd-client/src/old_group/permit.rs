@@ -4,10 +4,11 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prost::Message;
+use proto::mvccpb::KeyValue;
 use proto::pdpb::Member;
 use tonic::Code;
 
-use super::{OldGroup, delete, put, refused, unchanged};
+use super::{FENCE_TRIES, Holder, OldGroup, delete, holder, put, refused, unchanged};
 use crate::{Error, Result};
 
 /// With fewer members, the old group would lose its quorum with the first replaced one, and could not be
@@ -75,6 +76,22 @@ impl OldGroup {
             self.at_member(index).permit().await?;
         }
         Ok(())
+    }
+
+    /// Like [`OldGroup::fence`], but returns `None` if this permit was withdrawn or replaced first.
+    pub async fn fence_with_permit(&self, owner: &Member, permit: &Permit) -> Result<Option<Member>> {
+        let is_same = |record: &KeyValue| {
+            Permit::decode(record.value.clone()).is_ok_and(|found| found.given_ms == permit.given_ms)
+        };
+        for _ in 0..FENCE_TRIES {
+            let leader = self.leader().await?;
+            if let Holder::NewGroup(member) = holder(leader.as_ref()) {
+                return Ok(Some(member));
+            }
+            let Some(record) = self.get(self.permit_key()).await?.filter(is_same) else { return Ok(None) };
+            self.replace_leader(leader, owner, Some(unchanged(record.key, record.mod_revision))).await?;
+        }
+        Err(self.keeps_electing())
     }
 
     /// Removes the permit, so that no member can be replaced. Returns false if the group is fenced. If a

@@ -171,6 +171,9 @@ impl Kv for Shared {
             let puts = std::mem::take(&mut state.puts_between_pages);
             state.etcd.put_all(puts);
         }
+        if let Some((_, puts)) = state.puts_after_read.take_if(|(key, _)| *key == request.key) {
+            state.etcd.put_all(puts);
+        }
         Ok(Response::new(RangeResponse {
             header,
             more,

@@ -85,6 +85,8 @@ struct PdState {
     /// A transaction that a client of its etcd commits between two pages of a read, once the leader has
     /// stopped.
     puts_between_pages: Vec<PutRequest>,
+    /// A transaction that a client of its etcd commits right after the next read of this key.
+    puts_after_read: Option<(Bytes, Vec<PutRequest>)>,
 }
 
 impl TikvPd {
@@ -202,6 +204,17 @@ impl TikvPd {
             ..Default::default()
         };
         self.shared.state().puts_between_pages = keys.iter().map(put).collect();
+    }
+
+    /// Writes these keys and values in one transaction, right after the next read of `read`.
+    pub fn put_after_read(&self, read: &str, records: Vec<(String, Vec<u8>)>) {
+        let put = |(key, value): (String, Vec<u8>)| PutRequest {
+            key: key.into(),
+            value: value.into(),
+            ..Default::default()
+        };
+        self.shared.state().puts_after_read =
+            Some((read.to_owned().into(), records.into_iter().map(put).collect()));
     }
 
     /// A record in its etcd.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use pd_client::Client;
-use pd_client::old_group::OldGroup;
+use pd_client::old_group::{Holder, OldGroup, Permit};
 use prost::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -225,6 +225,46 @@ async fn a_transaction_between_two_pages_is_not_copied_in_part() -> Result<()> {
     }
     ensure!(copied == ["before", "before"], "{copied:?}");
     cluster.passed()
+}
+
+/// A group that finds its fence missing stops for good.
+#[tokio::test]
+async fn an_empty_tikv_pd_never_looks_unfenced_while_a_switch_back_reserves_it() -> Result<()> {
+    let empty = TikvPd::start()?;
+    let cluster_id = empty.cluster_id() + 1;
+    let member = Member { client_urls: vec![empty.url.clone()], ..Member::default() };
+    let group = OldGroup::at(&member, cluster_id, &tls::Tls::default()).context("a valid URL")?;
+    let fence = format!("/pd/{cluster_id}/leader");
+    empty.put_after_read(
+        &fence,
+        vec![
+            (fence.clone(), member.encode_to_vec()),
+            ("/pd/cluster_id".to_owned(), cluster_id.to_be_bytes().to_vec()),
+        ],
+    );
+
+    let during = group.fence_revision().await;
+    ensure!(during.as_ref().is_err_and(|it| it.to_string().contains("another cluster")), "{during:?}");
+    let written = empty.get(&fence).context("the transaction has not run")?.mod_revision;
+    ensure!(group.fence_revision().await? == Some(written));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_permit_that_changes_at_the_last_moment_allows_no_fence() -> Result<()> {
+    let old = TikvPd::start()?;
+    let group = OldGroup::connect(&old.url).await?;
+    group.allow_replacement().await?;
+    let first = group.permit().await?.context("a permit")?;
+    let second = Permit { given_ms: first.given_ms + 1, ..first.clone() };
+    let key = format!("/pd/{}/{}", old.cluster_id(), Permit::PATH);
+    old.put_after_read(&key, vec![(key.clone(), second.encode_to_vec())]);
+
+    let owner = Member { member_id: 1, ..Member::default() };
+    ensure!(group.fence_with_permit(&owner, &first).await?.is_none());
+    ensure!(group.holder().await? == Holder::Elected);
+    ensure!(group.fence_with_permit(&owner, &second).await? == Some(owner));
+    Ok(())
 }
 
 /// Writes one record of each kind that users set, at the path and in the form of tikv/pd.

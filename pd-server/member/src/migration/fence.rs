@@ -175,14 +175,14 @@ async fn stop_and_read(
     let (own, tls) = (to_record(directory.own()), directory.tls());
     if old.holder().await? == Holder::Elected {
         *fenced_at = None;
-        if permit.is_some() && old.permit().await?.map(|it| it.given_ms) != permit.map(|it| it.given_ms) {
-            return Err(Interruption::NotAllowed(format!(
-                "the permission for the switch was withdrawn; {}",
-                super::in_place::ALLOW_AGAIN
-            )));
-        }
     }
-    let holder = old.fence(&own).await?;
+    let holder = match permit {
+        None => old.fence(&own).await?,
+        Some(permit) => old.fence_with_permit(&own, permit).await?.ok_or_else(|| {
+            let again = super::in_place::ALLOW_AGAIN;
+            Interruption::NotAllowed(format!("the permission for the switch was withdrawn; {again}"))
+        })?,
+    };
     if holder.member_id != own.member_id {
         return Err(Interruption::NotAllowed(has_moved(old, &holder.name, &holder.client_urls)));
     }

@@ -318,7 +318,7 @@ pub enum Refusal {
         needed: usize,
     },
     #[error(
-        "{times} operators of region {region} timed out one after another, the first {} ago; the last one: {last}",
+        "{times} operators timed out one after another, the first {} ago; the last one, for region {region}: {last}",
         Lasting(*for_ms)
     )]
     TimesOut {

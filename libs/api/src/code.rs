@@ -292,8 +292,8 @@ codes! {
         "Correct what the message names, and start the store again. Stores that have swapped their addresses are accepted once each has tried twice.";
     RepairBlocked, "REPAIR_BLOCKED", Blocked, "Repairs are blocked",
         "The planner cannot repair some Regions.",
-        "When waiting alone will not remove the obstacle.",
-        "`pd-ctl why region ID` gives the reason, with the value and its limit. Raise the limit or add what is missing.";
+        "When waiting alone will not remove the obstacle, or when repairs have kept timing out for 5 min and none has finished.",
+        "`pd-ctl why region ID` gives the reason, with the value and its limit. Raise the limit or add what is missing. If repairs time out, look for failed elections, connections or snapshots in the logs of the stores.";
     RuleUnsatisfiable, "RULE_UNSATISFIABLE", Blocked, "The cluster has too few stores",
         "The stores in service cannot satisfy a placement rule, because too few match it, they span too few locations for its isolation level, or other rules need the same stores.",
         "Immediately.",

@@ -13,6 +13,9 @@ use crate::refusal::{Refusal, RefusalKind};
 const SUBJECTS_MAX: usize = 10_000;
 /// Notes of each kind per Region or store.
 const NOTES_MAX: usize = 8;
+/// Timeouts are reported once the first and the latest are this far apart, in ms. Repairs that began together
+/// time out together, and a transfer of a leader does so within seconds.
+const SERIES_MS_MIN: u64 = 5 * 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Subject {
@@ -28,15 +31,31 @@ pub(crate) struct SubjectNotes {
     touched: u64,
 }
 
-/// Repairs of a Region that timed out one after another, with no finished repair between them.
+/// Repairs that timed out one after another, with no finished repair between them.
 #[derive(Debug)]
 pub(crate) struct TimedOut {
-    pub times: u64,
-    pub first: Time,
-    /// What the last repair did not complete.
-    pub last: String,
+    times: u64,
+    first: Time,
+    latest: Time,
+    /// The Region of the latest repair.
+    pub region: RegionId,
+    /// What that repair did not complete.
+    what: String,
     /// Until then, the next repair counts as part of the same series.
-    pub holds_until: Time,
+    holds_until: Time,
+}
+
+impl TimedOut {
+    /// `None` if the series is over, or could still be a coincidence.
+    pub fn refusal(&self, now: Time) -> Option<Refusal> {
+        let lasts = self.latest.ms_since(self.first) >= SERIES_MS_MIN && now <= self.holds_until;
+        lasts.then(|| Refusal::TimesOut {
+            region: self.region,
+            times: self.times,
+            for_ms: now.ms_since(self.first),
+            last: self.what.clone(),
+        })
+    }
 }
 
 /// How often operators had to wait for a limit.
@@ -53,6 +72,8 @@ pub(crate) struct Notes {
     touches: u64,
     /// True in a forecast, where nobody asks how its operators have ended.
     pub skips_ends: bool,
+    /// Among the repairs of all Regions. If there are many, the same Region rarely gets its turn twice.
+    pub timed_out: Option<TimedOut>,
     counts: BTreeMap<RefusalKind, u64>,
     /// Waits by store limit. At most one entry per store and kind, for all stores that ever existed.
     by_limit: BTreeMap<(StoreId, LimitKind), ByLimit>,
@@ -88,17 +109,29 @@ impl Notes {
     }
 
     /// Records that a repair of the Region timed out after `limit_ms`.
-    pub fn timed_out(&mut self, region: RegionId, what: String, limit_ms: u64, now: Time) {
-        let kept = &mut self.touch(Subject::Region(region)).timed_out;
+    pub fn timed_out(&mut self, region: RegionId, what: &str, limit_ms: u64, now: Time) {
         // The next repair starts soon and has about the same timeout.
         let holds_until = now.after_ms(limit_ms.saturating_mul(2));
-        let before = kept.as_ref().filter(|kept| now <= kept.holds_until);
-        let (times, first) = before.map_or((1, now), |kept| (kept.times + 1, kept.first));
-        *kept = Some(TimedOut { times, first, last: what, holds_until });
+        let extend = |series: &mut Option<TimedOut>| {
+            let new =
+                TimedOut { times: 1, first: now, latest: now, region, what: what.to_owned(), holds_until };
+            *series = Some(match series.take().filter(|before| now <= before.holds_until) {
+                Some(before) => TimedOut {
+                    times: before.times + 1,
+                    first: before.first,
+                    holds_until: holds_until.max(before.holds_until),
+                    ..new
+                },
+                None => new,
+            });
+        };
+        extend(&mut self.timed_out);
+        extend(&mut self.touch(Subject::Region(region)).timed_out);
     }
 
-    /// Ends the series of timeouts, because a repair of the Region finished.
+    /// Ends both series of timeouts, because a repair of the Region finished.
     pub fn went_well(&mut self, region: RegionId) {
+        self.timed_out = None;
         if let Some(notes) = self.subjects.get_mut(&Subject::Region(region)) {
             notes.timed_out = None;
         }

@@ -25,9 +25,6 @@ const REPAIR_SCAN: usize = 2_048;
 /// A store limit that lets less than one replica pass in this time, in ms, is reported as a stop. Users would
 /// not expect to wait longer for the next replica.
 const REFILL_MS_MAX: u64 = 10 * 60 * 1_000;
-/// A Region is reported when this many of its operators timed out in a row. A single timeout may be a
-/// coincidence.
-const TIMEOUTS_MIN: u64 = 2;
 
 /// For this many silent stores, a few Regions are examined to see whether they could be repaired.
 const SILENT_STORES_CHECKED: usize = 8;
@@ -69,8 +66,8 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     let left_bytes = lists.map_or(0, |l| l.weight_kib() << 10);
     let checked: Vec<RegionId> =
         regions_on(&control.cluster, store).take(checks).map(|slot| index.counters(slot).id()).collect();
-    let held_up = |region: &RegionId| Some((*region, held_up(control, now, *region)?));
-    let waiting: Vec<_> = checked.iter().filter_map(held_up).collect();
+    let timeouts = |region| all_time_out(control, now).or_else(|| times_out(control, now, region));
+    let waiting = held_up(control, now, &checked, timeouts);
     // The drain is stopped only if all examined Regions are stopped. One that makes progress or waits for its
     // turn shows that the drain continues.
     let stopped = stops(&waiting, checked.len(), left).into_iter().reduce(|mut all, other| {
@@ -152,7 +149,7 @@ pub(super) fn without_targets(
     with_replicas.take(SILENT_STORES_CHECKED).filter_map(of_store).collect()
 }
 
-/// Returns the repairs that are refused for a lasting reason, the number of all repairs, and why one of them
+/// Returns the repairs that are held up for a lasting reason, the number of all repairs, and why one of them
 /// waits. Regions on drained stores are left out, because the drain reports them.
 pub(super) fn repairs(control: &OperatorController, now: Time) -> (Vec<RepairStop>, u64, Option<Refusal>) {
     let cluster = &control.cluster;
@@ -169,8 +166,7 @@ pub(super) fn repairs(control: &OperatorController, now: Time) -> (Vec<RepairSto
     let own: Vec<RegionId> = turn.take(REPAIR_SCAN).filter(|region| !drained(region)).collect();
     let beyond = cluster.unhealthy.len().saturating_sub(REPAIR_SCAN);
     let checked = &own[..own.len().min(REPAIR_CHECKS)];
-    let refused = |region: &RegionId| Some((*region, refused(control, now, *region)?));
-    let waiting: Vec<_> = checked.iter().filter_map(refused).collect();
+    let waiting = held_up(control, now, checked, |_| all_time_out(control, now));
     // Those beyond the scan are assumed to be like the others.
     let left = own.len() + beyond * own.len() / REPAIR_SCAN;
     let stopped = stops(&waiting, checked.len(), (own.len() + beyond) as u64);
@@ -193,24 +189,29 @@ fn refused(control: &OperatorController, now: Time, region: RegionId) -> Option<
     (stops_all(decided) || knows_stores(&control.cluster, now)).then(|| decided.clone())
 }
 
-/// Why a replica does not move: a refusal, or repeated timeouts of its operators. The timeouts count even
-/// while another operator runs.
-fn held_up(control: &OperatorController, now: Time, region: RegionId) -> Option<Refusal> {
-    match refused(control, now, region) {
+/// The Regions whose replicas do not move, each with a refusal or with repeated timeouts. The timeouts count
+/// even while another operator runs.
+fn held_up(
+    control: &OperatorController,
+    now: Time,
+    regions: &[RegionId],
+    timeouts: impl Fn(RegionId) -> Option<Refusal>,
+) -> Vec<(RegionId, Refusal)> {
+    let reason = |region| match refused(control, now, region) {
         Some(refusal) if lasts(&refusal) => Some(refusal),
-        refusal => times_out(control, now, region).or(refusal),
-    }
+        refusal => timeouts(region).or(refusal),
+    };
+    regions.iter().filter_map(|region| Some((*region, reason(*region)?))).collect()
 }
 
 fn times_out(control: &OperatorController, now: Time, region: RegionId) -> Option<Refusal> {
-    let kept = control.notes.about(Subject::Region(region))?.timed_out.as_ref()?;
-    let again = kept.times >= TIMEOUTS_MIN && now <= kept.holds_until;
-    again.then(|| Refusal::TimesOut {
-        region,
-        times: kept.times,
-        for_ms: now.ms_since(kept.first),
-        last: kept.last.clone(),
-    })
+    control.notes.about(Subject::Region(region))?.timed_out.as_ref()?.refusal(now)
+}
+
+/// If no repair finishes at all, a Region that waits for its turn gets nowhere either.
+fn all_time_out(control: &OperatorController, now: Time) -> Option<Refusal> {
+    let series = control.notes.timed_out.as_ref()?;
+    series.refusal(now).filter(|_| control.cluster.unhealthy.contains(series.region))
 }
 
 /// The refusal that decided: the first one that stops all repairs and lasts, otherwise that of a suitable

@@ -482,7 +482,7 @@ impl OperatorController {
                     Some(why) => format!("{step} had to wait: {why}"),
                     None => format!("{step} showed no effect within {}", Lasting(*limit_ms)),
                 };
-                self.notes.timed_out(operator.region, what, operator.view().limit_ms, now);
+                self.notes.timed_out(operator.region, &what, operator.view().limit_ms, now);
             }
             OperatorChange::Ended(_) | OperatorChange::Created(_) | OperatorChange::StepDone { .. } => {}
         }

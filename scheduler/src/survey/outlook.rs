@@ -21,7 +21,7 @@ pub enum Outlook {
     Running,
 }
 
-/// `None` unless the finding is about Regions that lack a replica because of a store.
+/// Only a finding about Regions that lack a replica because of a store has one.
 pub(super) fn of(finding: &Finding, input: &SurveyInput) -> Option<Outlook> {
     let cause = match (finding.kind, finding.cause) {
         (FindingKind::Region(RegionProblem::NoQuorum), _) => return Some(Outlook::AwaitsQuorum),
@@ -39,9 +39,13 @@ pub(super) fn of(finding: &Finding, input: &SurveyInput) -> Option<Outlook> {
     let mut stores = input.stores.iter().filter(|it| failed.contains(&it.store)).peekable();
     // Nothing waits for a store that PD does not know.
     let is_unknown = stores.peek().is_none();
-    Some(match stores.filter_map(|store| store.replaced_from).min() {
-        Some(start) if start > input.at => Outlook::StartsAt(start),
-        None if !is_unknown => Outlook::Held,
-        Some(_) | None => Outlook::Running,
-    })
+    let drains = input.drains.iter().filter(|drain| failed.contains(&drain.store));
+    let mut stops = drains.flat_map(|drain| &drain.stopped).chain(&input.repairs);
+    match stores.filter_map(|store| store.replaced_from).min() {
+        Some(start) if start > input.at => Some(Outlook::StartsAt(start)),
+        None if !is_unknown => Some(Outlook::Held),
+        // The finding about the blocked work says what PD does.
+        _ if stops.any(|stop| matches!(stop.refusal, Refusal::TimesOut { .. })) => None,
+        Some(_) | None => Some(Outlook::Running),
+    }
 }

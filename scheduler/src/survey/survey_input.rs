@@ -111,7 +111,7 @@ pub struct SurveyInput {
     pub without_targets: Vec<(StoreId, Refusal)>,
     /// Number of Regions that need a repair, apart from those on stores that are being removed.
     pub repairs_left: u64,
-    /// Why one of them has no operator.
+    /// Why one of them makes no progress.
     pub repairs_wait: Option<Refusal>,
     /// Regions with an operator, at most `OPERATORS_MAX`.
     pub operators: Vec<RegionId>,

@@ -109,9 +109,9 @@ fn a_drain_whose_operators_time_out_again_and_again_names_them() {
     let limit_ms = 600_000;
     cluster.run(limit_ms + 10_000);
     assert_eq!(drain(&cluster).stopped, None, "one of them may be bad luck");
-    cluster.run_until(2 * limit_ms, "the drain is stuck", |c| drain(c).stopped.is_some());
-    let stop = drain(&cluster).stopped.unwrap();
-    let Refusal::TimesOut { times: 2, last, .. } = &stop.refusal else { panic!("{stop:?}") };
+    cluster.run(limit_ms + 10_000);
+    let stop = drain(&cluster).stopped.expect("both have timed out twice");
+    let Refusal::TimesOut { times: 4, last, .. } = &stop.refusal else { panic!("{stop:?}") };
     assert!(last.starts_with("add-learner peer"), "{last}");
     assert!(last.ends_with("on store 4 showed no effect within 10 m"), "{last}");
     assert_eq!((stop.regions.len(), stop.looked), (2, 2));
@@ -125,6 +125,47 @@ fn a_drain_whose_operators_time_out_again_and_again_names_them() {
     let left = |id: &RegionId| cluster.region(id.0).meta.peer_on(StoreId(2)).is_some();
     assert!(still.len() == 1 && still.iter().all(left), "the other one has shown nothing yet: {still:?}");
     cluster.run_until(60_000, "store 2 is a tombstone", |c| c.tombstones.contains(&StoreId(2)));
+}
+
+/// Lets no Region obey after `fault`. `stop` must report the timeouts from their second round on, without a
+/// gap, and only until a repair finishes.
+fn check_timeouts_are_reported(fault: fn(&mut SimCluster), stop: fn(&SimCluster) -> Option<Refusal>) {
+    // The planner tries a few Regions again and again, or each of many in turn.
+    for regions in [24, 600] {
+        let config = Config { leader_schedule_limit: 0, region_schedule_limit: 0, ..quick_config() };
+        let mut cluster = SimCluster::new(config, 1, 4);
+        cluster.add_regions(&vec![(vec![1, 2, 3], 96); regions]);
+        cluster.run(3_000);
+        cluster.deaf = true;
+        fault(&mut cluster);
+        cluster.run(15 * 60_000);
+        assert_eq!(stop(&cluster), None, "one round of timeouts may be bad luck");
+
+        cluster.run(8 * 60_000);
+        for _ in 0..20 {
+            assert!(matches!(stop(&cluster), Some(Refusal::TimesOut { .. })), "{:?}", stop(&cluster));
+            cluster.run(3_500);
+        }
+
+        cluster.deaf = false;
+        cluster.run_until(60_000, "the report ends", |c| stop(c).is_none());
+    }
+}
+
+#[test]
+fn a_drain_is_stuck_if_its_regions_wait_behind_operators_that_time_out() {
+    check_timeouts_are_reported(
+        |c| c.set_state(2, NodeState::Removing),
+        |c| Some(c.planner.drain_of(c.now, StoreId(2))?.stopped?.refusal),
+    );
+}
+
+#[test]
+fn repairs_that_keep_timing_out_are_blocked_until_one_finishes() {
+    check_timeouts_are_reported(
+        |c| c.kill(2),
+        |c| Some(c.planner.survey_input(c.now).repairs.pop()?.refusal),
+    );
 }
 
 #[test]

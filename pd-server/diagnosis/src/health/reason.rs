@@ -241,7 +241,10 @@ fn remedy(refusal: &Refusal) -> Vec<Step> {
         Refusal::PendingPeers { limit, .. } => {
             return Vec::from_iter(usual("max-pending-peer-count", *limit));
         }
-        Refusal::TimesOut { region, .. } => Step::why_region(region),
+        Refusal::TimesOut { region, .. } => {
+            let logs = "look for failed elections, connections or snapshots in the logs of the stores";
+            return vec![Step::why_region(region), Step::words(logs)];
+        }
         Refusal::LabelForbids { .. } => steps::show_label_rules(),
         Refusal::LacksLabel { store, label } => {
             command(format!("store label {store} {label}=VALUE"), "tell PD where the store is")

@@ -318,7 +318,7 @@ pub enum Refusal {
         needed: usize,
     },
     #[error(
-        "{times} operators timed out one after another, the first {} ago; the last one, for region {region}: {last}",
+        "{times} operators timed out in the last {} and none finished; the latest, for region {region}: {last}",
         Lasting(*for_ms)
     )]
     TimesOut {

@@ -280,7 +280,7 @@ codes! {
         "Restart the member with the correct `--advertise-client-urls` and `--advertise-peer-urls`. `pd-ctl member` lists the current URLs.";
     DrainBlocked, "DRAIN_BLOCKED", Blocked, "The drain of {} is stuck",
         "A store that is being removed still has replicas that cannot move, or it is empty but cannot become a tombstone.",
-        "When the planner can move none of the Regions that it examined, when the store's operators time out repeatedly, or when the change to tombstone fails twice.",
+        "When the planner can move none of the Regions that it examined, when operators keep timing out as for `REPAIR_BLOCKED`, or when the change to tombstone fails twice.",
         "`pd-ctl why store ID` gives the reason, such as too few stores, too little space, halted scheduling or a store that accepts no replicas. To keep the store, run `pd-ctl store cancel-delete ID`.";
     ReplacementBlocked, "REPLACEMENT_BLOCKED", Blocked, "The replacement of {} is rejected",
         "A new store tries to register at the address of a silent one. This happens when a store starts with an empty data directory, because its disk is lost or not mounted.",
@@ -292,7 +292,7 @@ codes! {
         "Correct what the message names, and start the store again. Stores that have swapped their addresses are accepted once each has tried twice.";
     RepairBlocked, "REPAIR_BLOCKED", Blocked, "Repairs are blocked",
         "The planner cannot repair some Regions.",
-        "When waiting alone will not remove the obstacle, or when repairs have kept timing out for 5 min and none has finished.",
+        "When waiting alone will not remove the obstacle, or when repairs keep timing out and none finishes. That usually shows after two timeouts, each of which takes 6 s per MiB and at least 10 min.",
         "`pd-ctl why region ID` gives the reason, with the value and its limit. Raise the limit or add what is missing. If repairs time out, look for failed elections, connections or snapshots in the logs of the stores.";
     RuleUnsatisfiable, "RULE_UNSATISFIABLE", Blocked, "The cluster has too few stores",
         "The stores in service cannot satisfy a placement rule, because too few match it, they span too few locations for its isolation level, or other rules need the same stores.",

@@ -13,8 +13,8 @@ use crate::refusal::{Refusal, RefusalKind};
 const SUBJECTS_MAX: usize = 10_000;
 /// Notes of each kind per Region or store.
 const NOTES_MAX: usize = 8;
-/// Timeouts are reported once the first and the latest are this far apart, in ms. Repairs that began together
-/// time out together, and a transfer of a leader does so within seconds.
+/// Timeouts are reported once the first and the latest are this far apart, in ms. A count would prove little,
+/// because repairs that began together time out together, and a leader transfer times out within seconds.
 const SERIES_MS_MIN: u64 = 5 * 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,9 @@ pub(crate) struct TimedOut {
     latest: Time,
     /// The Region of the latest repair.
     pub region: RegionId,
-    /// What that repair did not complete.
+    /// Whether repairs of other Regions are among them.
+    pub has_others: bool,
+    /// What the latest repair did not complete.
     what: String,
     /// Until then, the next repair counts as part of the same series.
     holds_until: Time,
@@ -72,7 +74,7 @@ pub(crate) struct Notes {
     touches: u64,
     /// True in a forecast, where nobody asks how its operators have ended.
     pub skips_ends: bool,
-    /// Among the repairs of all Regions. If there are many, the same Region rarely gets its turn twice.
+    /// The series across all Regions, because with many repairs the same Region rarely gets its turn twice.
     pub timed_out: Option<TimedOut>,
     counts: BTreeMap<RefusalKind, u64>,
     /// Waits by store limit. At most one entry per store and kind, for all stores that ever existed.
@@ -113,12 +115,20 @@ impl Notes {
         // The next repair starts soon and has about the same timeout.
         let holds_until = now.after_ms(limit_ms.saturating_mul(2));
         let extend = |series: &mut Option<TimedOut>| {
-            let new =
-                TimedOut { times: 1, first: now, latest: now, region, what: what.to_owned(), holds_until };
+            let new = TimedOut {
+                times: 1,
+                first: now,
+                latest: now,
+                region,
+                has_others: false,
+                what: what.to_owned(),
+                holds_until,
+            };
             *series = Some(match series.take().filter(|before| now <= before.holds_until) {
                 Some(before) => TimedOut {
                     times: before.times + 1,
                     first: before.first,
+                    has_others: before.has_others || before.region != region,
                     holds_until: holds_until.max(before.holds_until),
                     ..new
                 },

@@ -66,7 +66,7 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     let left_bytes = lists.map_or(0, |l| l.weight_kib() << 10);
     let checked: Vec<RegionId> =
         regions_on(&control.cluster, store).take(checks).map(|slot| index.counters(slot).id()).collect();
-    let timeouts = |region| all_time_out(control, now).or_else(|| times_out(control, now, region));
+    let timeouts = |region| all_time_out(control, now, region).or_else(|| times_out(control, now, region));
     let waiting = held_up(control, now, &checked, timeouts);
     // The drain is stopped only if all examined Regions are stopped. One that makes progress or waits for its
     // turn shows that the drain continues.
@@ -166,7 +166,7 @@ pub(super) fn repairs(control: &OperatorController, now: Time) -> (Vec<RepairSto
     let own: Vec<RegionId> = turn.take(REPAIR_SCAN).filter(|region| !drained(region)).collect();
     let beyond = cluster.unhealthy.len().saturating_sub(REPAIR_SCAN);
     let checked = &own[..own.len().min(REPAIR_CHECKS)];
-    let waiting = held_up(control, now, checked, |_| all_time_out(control, now));
+    let waiting = held_up(control, now, checked, |region| all_time_out(control, now, region));
     // Those beyond the scan are assumed to be like the others.
     let left = own.len() + beyond * own.len() / REPAIR_SCAN;
     let stopped = stops(&waiting, checked.len(), (own.len() + beyond) as u64);
@@ -208,9 +208,10 @@ fn times_out(control: &OperatorController, now: Time, region: RegionId) -> Optio
     control.notes.about(Subject::Region(region))?.timed_out.as_ref()?.refusal(now)
 }
 
-/// If no repair finishes at all, a Region that waits for its turn gets nowhere either.
-fn all_time_out(control: &OperatorController, now: Time) -> Option<Refusal> {
-    let series = control.notes.timed_out.as_ref()?;
+/// If the repairs of several Regions time out and none finishes, one that waits for its turn gets nowhere
+/// either.
+fn all_time_out(control: &OperatorController, now: Time, region: RegionId) -> Option<Refusal> {
+    let series = control.notes.timed_out.as_ref().filter(|it| it.has_others || it.region == region)?;
     series.refusal(now).filter(|_| control.cluster.unhealthy.contains(series.region))
 }
 

@@ -21,7 +21,8 @@ pub enum Outlook {
     Running,
 }
 
-/// Only a finding about Regions that lack a replica because of a store has one.
+/// `None` unless the finding is about Regions that lack a replica because of a store, and also while their
+/// repairs keep timing out.
 pub(super) fn of(finding: &Finding, input: &SurveyInput) -> Option<Outlook> {
     let cause = match (finding.kind, finding.cause) {
         (FindingKind::Region(RegionProblem::NoQuorum), _) => return Some(Outlook::AwaitsQuorum),

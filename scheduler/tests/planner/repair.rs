@@ -169,6 +169,20 @@ fn repairs_that_keep_timing_out_are_blocked_until_one_finishes() {
 }
 
 #[test]
+fn the_timeouts_of_one_region_are_not_blamed_for_another_drain() {
+    let config = Config { leader_schedule_limit: 0, region_schedule_limit: 0, ..Config::default() };
+    let mut cluster = SimCluster::new(config, 1, 5);
+    cluster.add_regions(&[(vec![1, 2, 3], 10), (vec![1, 4, 3], 10)]);
+    cluster.run(3_000);
+    cluster.deaf = true;
+    cluster.set_state(2, NodeState::Removing);
+    cluster.run(21 * 60_000);
+    cluster.set_state(4, NodeState::Removing);
+    let is_stuck = |store| cluster.planner.drain_of(cluster.now, StoreId(store)).unwrap().stopped.is_some();
+    assert_eq!([is_stuck(2), is_stuck(4)], [true, false]);
+}
+
+#[test]
 fn replicas_of_a_dead_store_are_made_up_elsewhere() {
     let mut cluster = SimCluster::new(quick_config(), 1, 4);
     cluster.add_regions(&on_each(&[1, 2, 3], 20));

@@ -478,7 +478,7 @@ fn a_drain_whose_operators_time_out_says_so_while_the_next_one_runs() {
     assert_eq!(why.summary, "the drain of store 3 is stuck: 1 replica (10 MiB) left");
     let line = &why.lines[0];
     assert_eq!((line.kind.as_deref(), line.number), (Some("TimesOut"), Some(2)), "{line:?}");
-    assert!(line.text.contains("2 operators timed out one after another"), "{line:?}");
+    assert!(line.text.contains("2 operators timed out in the last 10 m"), "{line:?}");
     assert!(line.text.ends_with("showed no effect within 10 m"), "{line:?}");
     assert!(why.next.contains(&"pd-ctl why region 7".to_owned()), "{:?}", why.next);
 }

@@ -64,6 +64,8 @@ pub struct Region {
     pub last_by_majority: Duration,
     /// It elects no leader until one of its stores restarts.
     pub is_hung: bool,
+    /// PD has sent it a change of peers since it last could commit.
+    has_ignored_change: bool,
     /// When each peer last responded to the leader.
     responded: BTreeMap<u64, Duration>,
     /// Where it will split.
@@ -195,10 +197,12 @@ impl Model {
         self.can_lead(region, region.leader) && (!needs_both || region.halves().iter().all(reaches_all_sites))
     }
 
-    /// A move to a store that is cut off from the others waits for its timeout, which PD cannot foresee.
+    /// A move that needs a store which is cut off from the others, as its target or for the majority, waits for
+    /// its timeout. PD cannot foresee that.
     pub fn has_stuck_move(&self, region: &Region) -> bool {
         let mut peers = region.meta.peers.iter();
-        peers.any(|peer| peer.role() == PeerRole::Learner && self.stores[&peer.store_id].is_isolated)
+        let is_needed = |peer: &Peer| peer.role() == PeerRole::Learner || region.has_ignored_change;
+        peers.any(|peer| is_needed(peer) && self.stores[&peer.store_id].is_isolated)
     }
 
     /// The number of writes that both data centres have.
@@ -222,6 +226,7 @@ impl Model {
 
             let acknowledged = self.commits(region).then(sim_os::now);
             region.log.extend(acknowledged);
+            region.has_ignored_change &= acknowledged.is_none();
             for id in stores {
                 let responded = region.responded.entry(id).or_insert(sim_os::now());
                 if self.reaches(leader, id) {
@@ -294,7 +299,12 @@ impl Model {
     pub fn obey(&mut self, command: RegionHeartbeatResponse) {
         let is_meant =
             |it: &Region| (it.meta.id, it.meta.region_epoch) == (command.region_id, command.region_epoch);
-        let Some(at) = self.regions.iter().position(|it| is_meant(it) && self.commits(it)) else { return };
+        let Some(at) = self.regions.iter().position(is_meant) else { return };
+        if !self.commits(&self.regions[at]) {
+            self.regions[at].has_ignored_change |=
+                command.change_peer.is_some() || command.change_peer_v2.is_some();
+            return;
+        }
         let successor = command.transfer_leader.and_then(|it| it.peer).map(|peer| peer.store_id);
         if let Some(store) = successor.filter(|store| self.can_lead(&self.regions[at], *store)) {
             self.regions[at].leader = store;

@@ -15,10 +15,11 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Faults cost copies, but PD never takes a Region below the number that it had or that the owner wants.
 pub async fn check_copies(scene: &Scene) {
-    let (mut before, mut last_seen) = (BTreeMap::new(), BTreeMap::new());
+    let (mut before, mut last_seen, mut last_silent) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     loop {
         let now = sim_os::now();
         last_seen.extend(scene.machines_where(|it| it.power != Power::Gone).iter().map(|it| (it.id, now)));
+        last_silent.extend(scene.machines_where(|it| !it.calls_pd()).iter().map(|it| (it.id, now)));
         for region in &scene.model.borrow().regions {
             let votes = |peer: &Peer| region.voters().any(|store| store == peer.store_id);
             let voters = Vec::from_iter(region.meta.peers.iter().copied().filter(votes));
@@ -36,9 +37,15 @@ pub async fn check_copies(scene: &Scene) {
             };
             let had = earlier.iter().filter(|it| has_data(it) || was_just_lost(it) && votes(it)).count();
             let has = voters.iter().filter(|it| has_data(it) || was_just_lost(it)).count();
-            let id = region.meta.id;
+            // If one of several silent voters is surplus, PD cannot know which of them will return.
+            let was_silent =
+                |peer: &Peer| last_silent.get(&peer.store_id).is_some_and(|at| now - *at < NOTICED_WITHIN);
+            let (id, wanted) = (region.meta.id, scene.fewest_replicas.get());
+            let was_surplus = voters.len() >= wanted
+                && voters.len() < earlier.len()
+                && earlier.iter().all(|it| votes(it) || was_silent(it));
             check!(
-                has >= had.min(scene.fewest_replicas.get()),
+                has >= had.min(wanted) || was_surplus,
                 "region {id} has gone from {earlier:?} to {voters:?}"
             );
         }

@@ -25,6 +25,8 @@ pub struct Claims {
     ends: BTreeMap<String, Duration>,
     /// Whether a Region had too many voters at the last look. PD may not have heard of their removal yet.
     had_surplus: bool,
+    /// Whether the status promised too much survival at the last look. PD learns of a move a moment later.
+    was_too_hopeful: bool,
 }
 
 impl Claims {
@@ -38,13 +40,27 @@ impl Claims {
         status.health.checks.iter().for_each(|check| check_who_is_down(scene, check, status));
         self.repairs.check(scene, status);
         self.check_estimates(scene, status);
-        check_survival(scene, status);
+        self.check_survival(scene, status);
         if scene.group.working().len() < scene.world.plan.members {
             check_members(scene).await;
         }
         if !status.health.work.is_empty() && !has_surplus && !had_surplus {
             check_preview(scene).await;
         }
+    }
+
+    fn check_survival(&mut self, scene: &Scene, status: &Status) {
+        let was_too_hopeful = std::mem::take(&mut self.was_too_hopeful);
+        let Some(survives) = &status.health.survives else { return };
+        let model = scene.model.borrow();
+        let by_zone = survives.contains("any one zone");
+        for (lost, store) in model.stores.iter().filter(|_| survives.contains("any one")) {
+            let is_left = |id: u64| id != *lost && !(by_zone && model.stores[&id].site == store.site);
+            self.was_too_hopeful |= !model.regions.iter().all(|region| region.has_quorum(is_left));
+        }
+        let is_false = was_too_hopeful && self.was_too_hopeful;
+        check!(!is_false, "the cluster would not survive {survives}:\n{}", status.text);
+        report::checked("claims of survival", 1);
     }
 
     fn check_estimates(&mut self, scene: &Scene, status: &Status) {
@@ -106,18 +122,6 @@ fn check_who_is_down(scene: &Scene, check: &Check, status: &Status) {
         check!(!is_calling, "store {store} is calling PD:\n{}", status.text);
         report::checked("stores that are called down", 1);
     }
-}
-
-fn check_survival(scene: &Scene, status: &Status) {
-    let Some(survives) = &status.health.survives else { return };
-    let model = scene.model.borrow();
-    let by_zone = survives.contains("any one zone");
-    for (lost, store) in model.stores.iter().filter(|_| survives.contains("any one")) {
-        let is_left = |id: u64| id != *lost && !(by_zone && model.stores[&id].site == store.site);
-        let all_survive = model.regions.iter().all(|region| region.has_quorum(is_left));
-        check!(all_survive, "the cluster would not survive {survives}:\n{}", status.text);
-    }
-    report::checked("claims of survival", 1);
 }
 
 /// A member without the group's state is not healthy.
